@@ -41,11 +41,11 @@ class counter final : public lifering::tenant {
   lifering::result<std::string> change(std::string_view request) override {
     if (request != "increment") return reject(std::errc::not_supported, "unknown request");
     ++count_;
-    return {{}, std::to_string(count_) + ' ' + holder_name_};
+    return std::to_string(count_) + ' ' + holder_name_;
   }
 
   lifering::result<std::string> read(std::string_view /*request*/) const override {
-    return {{}, std::to_string(count_)};
+    return std::to_string(count_);
   }
 
   std::string encode() const override { return std::to_string(count_); }
@@ -57,10 +57,10 @@ class counter final : public lifering::tenant {
 
 void respond(httplib::Response& response, const lifering::result<std::string>& result) {
   if (result) {
-    response.set_content(result.value + '\n', "text/plain");
+    response.set_content(*result + '\n', "text/plain");
   } else {
-    response.status = lifering::tenants::is_rejection(result.error) ? 400 : 503;
-    response.set_content(result.message + '\n', "text/plain");
+    response.status = lifering::tenants::is_rejection(result.error()) ? 400 : 503;
+    response.set_content(result.message() + '\n', "text/plain");
   }
 }
 

@@ -67,10 +67,10 @@ int main() {
     // A guard is move-only, but std::function requires a copyable lambda.
     const auto entered = std::make_shared<lifering::result<lifering::entry>>(std::move(result));
     loop.post([entered] {
-      if (entered->value.guard) {
+      if (entered->has_value() && entered->value().guard) {
         std::cout << "this member holds acme\n";
       } else {
-        std::cout << entered->message << '\n';
+        std::cout << entered->message() << '\n';
       }
       std::raise(SIGTERM);  // In production, systemd or Kubernetes sends this.
     });

@@ -13,11 +13,11 @@ class dht_member {
     messages_.on_query("put", [this](const lifering::incoming_query& query) {
       const auto equals = query.payload.find('=');
       table_[query.payload.substr(0, equals)] = query.payload.substr(equals + 1);
-      query.respond("stored on " + cluster_.name());
+      query.respond("stored on " + cluster_.name()).or_throw();
     });
     messages_.on_query("get", [this](const lifering::incoming_query& query) {
       const auto found = table_.find(query.payload);
-      query.respond(found == table_.end() ? "not found" : found->second);
+      query.respond(found == table_.end() ? "not found" : found->second).or_throw();
     });
     cluster_.start();
   }

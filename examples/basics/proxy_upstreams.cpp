@@ -157,7 +157,7 @@ int main(int argc, char** argv) try {
     cluster.wait_for_termination().or_throw();
 
   std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
-  if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+  if (const auto left = cluster.leave(); !left) std::cerr << left.message() << '\n';
 } catch (const std::exception& error) {
   std::cerr << "proxy_upstreams: " << error.what() << '\n';
   return 2;

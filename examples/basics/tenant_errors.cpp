@@ -34,11 +34,11 @@ class seat final : public lifering::tenant {
   lifering::result<std::string> change(std::string_view customer) override {
     if (!customer_.empty()) return reject(seat_error::already_booked, "booked by " + customer_);
     customer_ = customer;
-    return {};
+    return "";
   }
 
   lifering::result<std::string> read(std::string_view /*request*/) const override {
-    return {{}, customer_};
+    return customer_;
   }
 
   std::string encode() const override { return customer_; }
@@ -59,5 +59,5 @@ int main() {
                           {.error_categories = {&seat_category}});
   seats.change("12A", "alice").or_throw();
   const auto booking = seats.change("12A", "bob");
-  if (booking.error == seat_error::already_booked) std::cout << booking.message << '\n';
+  if (booking.error() == seat_error::already_booked) std::cout << booking.message() << '\n';
 }

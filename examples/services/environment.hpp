@@ -42,8 +42,8 @@ inline lifering::options default_addresses() {
 // were lost or the handoff timed out, and 2 if the member was rejected or replaced.
 inline int exit_code(const lifering::result<>& outcome) {
   if (outcome) return 0;
-  std::cerr << outcome.message << '\n';
+  std::cerr << outcome.message() << '\n';
   const bool handoff_failed =
-      outcome.error == lifering::errc::keys_lost || outcome.error == lifering::errc::timed_out;
+      outcome.error() == lifering::errc::keys_lost || outcome.error() == lifering::errc::timed_out;
   return handoff_failed ? 1 : 2;
 }

@@ -46,17 +46,15 @@ class cart final : public lifering::tenant {
     const std::string product(request.substr(0, space));
     if (space == std::string_view::npos) {
       ++quantities_[product];
-      return {{}, "added"};
+      return "added";
     }
     std::istringstream number{std::string(request.substr(space + 1))};
     if (!(number >> quantities_[product]))
       return reject(std::errc::invalid_argument, "the quantity is out of range");
-    return {{}, "ok"};
+    return "ok";
   }
 
-  lifering::result<std::string> read(std::string_view) const override {
-    return {{}, title_ + encode()};
-  }
+  lifering::result<std::string> read(std::string_view) const override { return title_ + encode(); }
 
   std::string encode() const override {
     std::string lines;
@@ -140,10 +138,10 @@ int main() try {
     const lifering::request_options options{.idempotency_key = idempotency_key};
     const auto done =
         co_await lifering::async_change(carts, tenant, command, options, use_awaitable);
-    if (lifering::tenants::is_rejection(done.error) ||
-        done.error == lifering::errc::idempotency_key_reused ||
-        done.error == lifering::errc::message_too_large)
-      co_return text_response(done.message, web::status::bad_request);
+    if (lifering::tenants::is_rejection(done.error()) ||
+        done.error() == lifering::errc::idempotency_key_reused ||
+        done.error() == lifering::errc::message_too_large)
+      co_return text_response(done.message(), web::status::bad_request);
     co_return text_response(done.or_throw());  // The server turns an exception into 503.
   };
   const auto show_cart = [&](web::request& request) -> awaitable<response> {
@@ -165,7 +163,7 @@ int main() try {
     const auto found = co_await lifering::async_get_many(prices, products, use_awaitable);
     for (std::size_t i = 0; i < products.size(); ++i) {
       text += '\n' + quantities[i] + ' ' + products[i];
-      if (found[i].error != lifering::errc::not_found) text += " at " + found[i].or_throw();
+      if (found[i].error() != lifering::errc::not_found) text += " at " + found[i].or_throw();
     }
     co_return text_response(text);
   };

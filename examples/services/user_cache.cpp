@@ -28,7 +28,7 @@ int main() try {
 
   const auto get_user = [&](web::request& request) -> web::awaitable<web::response> {
     const auto user = co_await lifering::async_get(users, request.values[0], web::use_awaitable);
-    if (user.error == lifering::errc::not_found)
+    if (user.error() == lifering::errc::not_found)
       co_return web::text_response("no such user", web::status::not_found);
     co_return web::text_response(user.or_throw());
   };

@@ -237,14 +237,11 @@ struct initiation {
   template <class Begin, class Callback>
   static pending_call begin_without_throwing(Begin& begin, Callback& done) {
 #if defined(__cpp_exceptions)
-    if constexpr (std::is_base_of_v<result<>, Result>) {
+    if constexpr (result_detail::is_result<Result>) {
       try {
         return begin(std::move(done));
       } catch (const std::system_error& thrown) {
-        Result failure;
-        failure.error = thrown.code();
-        failure.message = thrown.what();
-        done(std::move(failure));
+        done(failure(thrown.code(), thrown.what()));
         return {};
       }
     }
@@ -394,11 +391,11 @@ auto async_clear(cache& all, Token&& token = {}) {
                               std::forward<Token>(token));
 }
 
-/// Asynchronous cluster::join(). Completes with `result<std::size_t>`.
+/// Asynchronous cluster::join(). Completes with `result<>`.
 template <class Token = token_detail::default_token>
 auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,
                 Token&& token = {}) {
-  return async_call<result<std::size_t>>(
+  return async_call<result<>>(
       [&member, seeds = std::move(seeds), timeout](auto&& done) mutable {
         return member.join(std::move(seeds), timeout, std::move(done));
       },
@@ -437,10 +434,10 @@ auto async_leave(cluster& member, Token&& token = {}) {
   return async_leave(member, default_leave_timeout, std::forward<Token>(token));
 }
 
-/// Asynchronous cluster::await_agreement(). Completes with `result<member_names>`.
+/// Asynchronous cluster::await_agreement(). Completes with `result<>`.
 template <class Token = token_detail::default_token>
 auto async_await_agreement(cluster& member, std::chrono::milliseconds timeout, Token&& token = {}) {
-  return token_detail::async_observe<result<member_names>>(
+  return token_detail::async_observe<result<>>(
       [&member, timeout](auto&& done) { return member.await_agreement(timeout, std::move(done)); },
       std::forward<Token>(token));
 }

@@ -2,7 +2,7 @@
 //
 //     lifering::cache_node caches(cluster);
 //     lifering::cache users(caches, "users", query_user);
-//     if (const auto user = users.get(id)) show(user.value);
+//     if (const auto user = users.get(id)) show(*user);
 //
 // Guarantees:
 //   - Once nothing moves, a key is cached on the member that cluster::owner() returns for it, if

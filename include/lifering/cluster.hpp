@@ -117,10 +117,9 @@ struct member_update {
   service_map services{};
 };
 
-/// The result of cluster::leave().
+/// The result of a successful cluster::leave().
 struct leave_report {
   std::size_t acknowledged = 0;  ///< How many peers confirmed the leave.
-  member_names lagging{};        ///< Peers that didn't confirm the new ring in time.
 };
 
 LIFERING_API std::string to_string(const member_update& change);
@@ -139,7 +138,7 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///
 /// Names. If two processes have the same name, a replacement that the cluster has admitted keeps
 /// it, and otherwise the older process does. The other process owns no keys, is not ready, and has
-/// the connectivity `refused`. It joins automatically when the name becomes available.
+/// the connectivity `rejected`. It joins automatically when the name becomes available.
 ///
 /// Errors (see <lifering/error.hpp>). Before start(), functions that act on the cluster throw
 /// errc::not_started. After the member has stopped, these functions return errc::stopped or do
@@ -179,8 +178,8 @@ class LIFERING_API cluster {
   cluster& start(std::string_view towards = {});
 
   /// Contacts the seeds, by default `options::seeds`, and waits until one has exchanged its member
-  /// list with this member. On success, the result's value is 1, or 0 if this member is itself the
-  /// only seed. A misconfigured seed that has never served counts as no seed.
+  /// list with this member. It also succeeds if this member is itself the only seed. A
+  /// misconfigured seed that has never served counts as no seed.
   ///
   /// After these errors the member keeps trying:
   ///   - no_seed_responded, which is normal for a cluster's first member;
@@ -193,11 +192,11 @@ class LIFERING_API cluster {
   ///   - stopped, if a leave has begun.
   ///
   /// Throws invalid_seed if a seed is malformed.
-  result<std::size_t> join(std::vector<std::string> seeds = {},
-                           std::chrono::milliseconds timeout = default_timeout);
-  pending_call join(std::vector<std::string> seeds, callback<result<std::size_t>> done);
+  result<> join(std::vector<std::string> seeds = {},
+                std::chrono::milliseconds timeout = default_timeout);
+  pending_call join(std::vector<std::string> seeds, callback<result<>> done);
   pending_call join(std::vector<std::string> seeds, std::chrono::milliseconds timeout,
-                    callback<result<std::size_t>> done);
+                    callback<result<>> done);
 
   /// Waits up to `default_timeout` for the seeds to respond, and then calls serve(). Start in the
   /// phase `joining`, and call this once your own port is open.
@@ -229,7 +228,8 @@ class LIFERING_API cluster {
   /// object. The port stays open until stop().
   ///
   /// Errors:
-  ///   - timed_out: the member left before its peers or components had finished the handoff.
+  ///   - timed_out: the member left before its peers or components had finished the handoff. The
+  ///     message names up to ten of the peers.
   ///   - keys_lost: the member left without releasing all keys that `ownership` held.
   ///   - stopped: the member had already left.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_leave_timeout);
@@ -362,11 +362,10 @@ class LIFERING_API cluster {
   /// effect of earlier calls. After drain() and await_agreement(), no peer routes new requests
   /// here, and components have handed off their data. Pings every peer.
   ///
-  /// Errors: timed_out, with the unconfirmed peers as the value; stopped after a leave.
-  result<member_names> await_agreement(std::chrono::milliseconds timeout = default_timeout);
-  pending_call await_agreement(callback<result<member_names>> done);
-  pending_call await_agreement(std::chrono::milliseconds timeout,
-                               callback<result<member_names>> done);
+  /// Errors: timed_out, whose message names up to ten unconfirmed peers; stopped after a leave.
+  result<> await_agreement(std::chrono::milliseconds timeout = default_timeout);
+  pending_call await_agreement(callback<result<>> done);
+  pending_call await_agreement(std::chrono::milliseconds timeout, callback<result<>> done);
 
  private:
   friend class cluster_detail::cluster_driver;

@@ -9,15 +9,18 @@
 // Either way you get a code to compare with `errc`, and a message that includes the invalid value.
 //
 //     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
-//       if (joined.error != lifering::errc::no_seed_responded) std::cerr << joined.message << '\n';
+//       if (joined.error() != lifering::errc::no_seed_responded)
+//         std::cerr << joined.message() << '\n';
 //     }
 #pragma once
 
 #include <lifering/detail/config.hpp>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <type_traits>
 #include <utility>
 
 namespace lifering {
@@ -147,41 +150,166 @@ inline std::string to_string(const problem& found) {
 LIFERING_API void throw_if(const std::optional<problem>& found);
 
 template <class Value = void>
-struct result;
+class result;
 
-/// The outcome of an operation that can fail. It converts to true on success.
-template <>
-struct [[nodiscard]] result<void> {
-  std::error_code error{};  ///< Empty on success. Usually an `errc`, otherwise a system error.
-  std::string message{};    ///< Explains the error to a person. Empty on success.
+/// Constructs a failed `result` of any value type, like std::unexpected.
+///
+///     lifering::result<int> age_of(std::string_view id) {
+///       if (id.empty()) return lifering::failure(std::errc::invalid_argument, "the id is empty");
+///       const auto user = users.get(id);
+///       if (!user) return lifering::failure(user);
+///       return parse_age(*user);
+///     }
+class [[nodiscard]] failure {
+ public:
+  /// An empty message is replaced by the code's own. A code of zero, which would mean success, is
+  /// replaced by std::errc::io_error.
+  LIFERING_API explicit failure(std::error_code error, std::string message = {});
+  /// Fails with a standard code, such as std::errc::invalid_argument.
+  explicit failure(std::errc error, std::string message = {})
+      : failure(std::make_error_code(error), std::move(message)) {}
+  /// Passes on the error and the message of a result that has failed. A success counts as a code of
+  /// zero.
+  template <class Value>
+  explicit failure(const result<Value>& failed) : failure(failed.error(), failed.message()) {}
 
-  /// True on success.
-  explicit operator bool() const noexcept { return !error; }
+ private:
+  friend class result<void>;
 
-  /// Throws std::system_error if there is an error. The exception's what() is `message`.
-  LIFERING_API void or_throw() const;
+  std::error_code error_;
+  std::string message_;
 };
 
-/// An outcome with a value, besides `error` and `message`. After an error, the value is a partial
-/// result or default-constructed.
-template <class Value>
-struct [[nodiscard]] result : result<void> {
-  Value value{};  ///< What the operation has produced.
+/// The outcome of an operation that can fail, and that produces no value.
+template <>
+class [[nodiscard]] result<void> {
+ public:
+  /// A success.
+  result() = default;
+  /// A failure.
+  result(failure failed) noexcept : error_(failed.error_), message_(std::move(failed.message_)) {}
+  /// The success or failure of another result, without its value.
+  template <class Value>
+  result(const result<Value>& other) : error_(other.error()), message_(other.message()) {}
 
-  /// Returns the value on success, and otherwise throws std::system_error.
-  Value or_throw() const& {
-    result<void>::or_throw();
-    return value;
+  /// True on success.
+  bool has_value() const noexcept { return !error_; }
+  /// True on success.
+  explicit operator bool() const noexcept { return has_value(); }
+
+  /// Usually an `errc`, and otherwise a system error or your own code. Zero on success.
+  std::error_code error() const noexcept { return error_; }
+  /// Explains the error to a person. Empty on success.
+  const std::string& message() const noexcept { return message_; }
+
+  /// Throws std::system_error after a failure. The exception's what() is message().
+  void or_throw() const {
+    if (error_) throw_error();
   }
-  Value or_throw() && {
-    result<void>::or_throw();
-    return std::move(value);
+  /// The same as or_throw().
+  void value() const { or_throw(); }
+
+ private:
+  // Not inline, so that this header compiles with -fno-exceptions.
+  [[noreturn]] LIFERING_API void throw_error() const;
+
+  std::error_code error_;
+  std::string message_;
+};
+
+namespace result_detail {
+
+template <class Type>
+inline constexpr bool is_result = false;
+template <class Value>
+inline constexpr bool is_result<result<Value>> = true;
+
+template <class Type>
+concept reports_error =
+    is_result<Type> || std::is_same_v<Type, failure> || std::is_same_v<Type, std::error_code> ||
+    std::is_error_code_enum_v<Type> || std::is_error_condition_enum_v<Type>;
+
+/// Whether `From` converts to a successful `result<Value>`. An error never does, and neither a
+/// pointer nor a number becomes a `bool`.
+template <class From, class Value>
+concept value_for =
+    !reports_error<std::remove_cvref_t<From>> && std::is_convertible_v<From, Value> &&
+    (!std::is_same_v<Value, bool> || std::is_same_v<std::remove_cvref_t<From>, bool>);
+
+}  // namespace result_detail
+
+/// Either a value, or an error with a message. It resembles std::expected, but every access to the
+/// value is checked: after a failure, value(), or_throw(), `*` and `->` throw std::system_error,
+/// whose what() is message(). Several threads may read one result concurrently.
+template <class Value>
+class [[nodiscard]] result {
+  static_assert(!result_detail::reports_error<Value>, "an error cannot be the value of a result");
+
+ public:
+  using value_type = Value;  ///< What a success contains.
+
+  /// A success.
+  template <result_detail::value_for<Value> From = Value>
+  result(From&& given) : value_(std::in_place, std::forward<From>(given)) {}
+  /// A failure.
+  result(failure failed) noexcept : status_(std::move(failed)) {}
+  /// A failure with errc::canceled, for code such as asio::co_spawn() that requires a default.
+  explicit result() : result(failure(make_error_code(errc::canceled), "no result was set")) {}
+
+  /// True on success.
+  bool has_value() const noexcept { return status_.has_value(); }
+  /// True on success, even for a `result<bool>` whose value is false.
+  explicit operator bool() const noexcept { return has_value(); }
+
+  /// Usually an `errc`, and otherwise a system error or your own code. Zero on success.
+  std::error_code error() const noexcept { return status_.error(); }
+  /// Explains the error to a person. Empty on success.
+  const std::string& message() const noexcept { return status_.message(); }
+
+  /// A reference to the value. A temporary result returns the value itself, so that it can be used
+  /// as the range of a `for` loop.
+  Value& value() & {
+    status_.or_throw();
+    return *value_;
   }
+  const Value& value() const& {
+    status_.or_throw();
+    return *value_;
+  }
+  Value value() && { return std::move(value()); }
+
+  /// The same as value().
+  Value& operator*() & { return value(); }
+  const Value& operator*() const& { return value(); }
+  Value operator*() && { return std::move(value()); }
+
+  /// Accesses a member of the value. The pointer is valid only while the result exists.
+  Value* operator->() { return std::addressof(value()); }
+  const Value* operator->() const { return std::addressof(value()); }
+
+  /// Like value(), but always copies or moves the value out.
+  Value or_throw() const& { return value(); }
+  Value or_throw() && { return std::move(value()); }
+
+  /// The value, or `fallback` after a failure.
+  template <class From = Value>
+  Value value_or(From&& fallback) const& {
+    return value_.value_or(std::forward<From>(fallback));
+  }
+  template <class From = Value>
+  Value value_or(From&& fallback) && {
+    return std::move(value_).value_or(std::forward<From>(fallback));
+  }
+
+ private:
+  result<> status_;
+  std::optional<Value> value_;  ///< Present exactly if `status_` is a success.
 };
 
 /// "ok", or the error message.
-inline std::string to_string(const result<>& outcome) {
-  return outcome ? "ok" : outcome.message;
+template <class Value>
+std::string to_string(const result<Value>& outcome) {
+  return outcome ? "ok" : outcome.message();
 }
 
 }  // namespace lifering

@@ -100,9 +100,9 @@ class LIFERING_API tenant {
  public:
   /// Runs when the tenant is unloaded, and before it is loaded again.
   virtual ~tenant() = default;
-  /// Applies a request. Write `return {{}, response};` for a success, and `return reject(code,
-  /// message);` to reject the request. A rejection undoes whatever the function has changed: the
-  /// object is destroyed, and is constructed again from the encoded state.
+  /// Applies a request. Return the response for a success, or the result of reject() to reject the
+  /// request. A rejection undoes whatever the function has changed: the object is destroyed, and is
+  /// constructed again from the encoded state.
   virtual result<std::string> change(std::string_view request) = 0;
   /// Handles or rejects a request without changing anything. It may run inside tenants::read().
   virtual result<std::string> read(std::string_view request) const = 0;
@@ -118,7 +118,7 @@ class LIFERING_API tenant {
   /// `code` must be neither zero, which means success, nor a lifering::errc. Such a code is an
   /// internal error, and has the same effect as an exception. Start your own error enum at 1.
   static result<std::string> reject(std::error_code code, std::string message) {
-    return {{code ? code : make_error_code(errc::internal_error), std::move(message)}, {}};
+    return failure(code ? code : make_error_code(errc::internal_error), std::move(message));
   }
   /// Rejects a request with a standard code, such as std::errc::invalid_argument.
   static result<std::string> reject(std::errc code, std::string message) {

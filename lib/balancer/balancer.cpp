@@ -114,7 +114,7 @@ class balancer::balancer_driver : component {
         lock.unlock();
         const auto replies = messenger(cluster_).query(std::move(request), query_timeout_);
         lock.lock();
-        if (machine_.learn_pause_command(replies.value)) return;
+        if (machine_.learn_pause_command(replies.value_or(query_result{}))) return;
         // No peer has responded. Perhaps none runs a balancer, so we query less often.
         retry_after *= 2;
       }
@@ -145,7 +145,7 @@ class balancer::balancer_driver : component {
         lock.unlock();  // We keep responding to peers while we wait for their responses.
         const auto replies = messenger(cluster_).query(*std::move(request), query_timeout_);
         lock.lock();
-        request = machine_.resume(ring(), replies ? replies.value : query_result{});
+        request = machine_.resume(ring(), replies.value_or(query_result{}));
       }
     }
   }
@@ -173,7 +173,7 @@ class balancer::balancer_driver : component {
     // the record is full, we send no reply, and the peer keeps the segment. The state machine then
     // forgets the segment automatically, because the ring never assigns it to us.
     if (reply && (machine_.accepted_offers() == accepted_before || publish_claims()))
-      query.respond(*reply);
+      query.respond(*reply).or_throw();
   }
 
   void handle_operator_query(const incoming_query& query) {
@@ -190,10 +190,12 @@ class balancer::balancer_driver : component {
       return;
     }
     if (machine_.is_cluster_paused())
-      return query.respond("is paused by an operator; run 'lifering balancer resume' to resume it");
-    if (is_paused_by_application_) return query.respond("is paused by the application");
-    if (machine_.is_paused()) return query.respond("is paused because the lease store is slow");
-    query.respond(machine_.backoff().is_limited() ? describe_backoff() : "");
+      return query.respond("is paused by an operator; run 'lifering balancer resume' to resume it")
+          .or_throw();
+    if (is_paused_by_application_) return query.respond("is paused by the application").or_throw();
+    if (machine_.is_paused())
+      return query.respond("is paused because the lease store is slow").or_throw();
+    query.respond(machine_.backoff().is_limited() ? describe_backoff() : "").or_throw();
   }
 
   std::string describe_backoff() const LIFERING_REQUIRES(mutex_) {

@@ -1,8 +1,7 @@
-// Converts between the exceptions and the results of code that the application has supplied.
+// Converts the exceptions of code that the application has supplied into results.
 #pragma once
 
 #include <lifering/error.hpp>
-#include <utility>
 
 namespace lifering::base {
 
@@ -11,19 +10,11 @@ result<> run_catching(const auto& work) try {
   work();
   return {};
 } catch (const std::system_error& error) {
-  return {error.code() ? error.code() : std::make_error_code(std::errc::io_error), error.what()};
+  return failure(error.code(), error.what());
 } catch (const std::exception& error) {
-  return {std::make_error_code(std::errc::io_error), error.what()};
+  return failure(std::errc::io_error, error.what());
 } catch (...) {
-  return {std::make_error_code(std::errc::io_error),
-          "unknown exception (not derived from std::exception)"};
-}
-
-/// As result::or_throw(), but an error that has no message gets the message of its error code.
-template <class Value>
-Value value_or_throw(result<Value> outcome) {
-  if (!outcome && outcome.message.empty()) outcome.message = outcome.error.message();
-  return std::move(outcome).or_throw();
+  return failure(std::errc::io_error, "unknown exception (not derived from std::exception)");
 }
 
 }  // namespace lifering::base

@@ -95,16 +95,17 @@ result<http_response> http_get(const http_server& server, const http_request& re
   const auto end = text.find(end_of_headers);
   if (end == text.npos || end < version.size() || !text.starts_with("HTTP/1.") ||
       !base::parse_number(text.substr(version.size(), 3), response.status)) {
-    return {{errc::not_a_member,
-             "the response is truncated or not HTTP: " +
-                 base::quoted_start(redacted_first_line(text, request.bearer_token))}};
+    return failure(errc::not_a_member,
+                   "the response is truncated or not HTTP: " +
+                       base::quoted_start(redacted_first_line(text, request.bearer_token)));
   }
   response.cluster = cluster_id_in(text.substr(0, end));
   response.body.erase(0, end + end_of_headers.size());
-  return {{}, std::move(response)};
+  return response;
 } catch (const std::system_error& error) {
   const bool is_lifering_error = error.code().category() == error_category();
-  return {{is_lifering_error ? error.code() : make_error_code(errc::unreachable), error.what()}};
+  return failure(is_lifering_error ? error.code() : make_error_code(errc::unreachable),
+                 error.what());
 }
 
 }  // namespace lifering::client_detail

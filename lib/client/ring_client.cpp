@@ -139,8 +139,8 @@ class follower {
   /// Records the error for last_error(), and returns a poll_result without a table.
   poll_result fail(const std::string& address, const result<>& error) {
     const base::unique_lock lock(mutex);
-    last_error = {error.error,
-                  "failed to fetch the ring table from " + address + ": " + error.message};
+    last_error = failure(error.error(),
+                         "failed to fetch the ring table from " + address + ": " + error.message());
     return {};
   }
 
@@ -210,9 +210,9 @@ void follower::fail_waiting_calls() {
 
 result<> follower::wait_result() const {
   if (confirmed_at.load() != never) return {};
-  if (is_destroying_) return {errc::stopped, "the client was destroyed"};
+  if (is_destroying_) return failure(errc::stopped, "the client was destroyed");
   if (!last_error) return last_error;
-  return {errc::timed_out, "timed out waiting for a member to send the ring table"};
+  return failure(errc::timed_out, "timed out waiting for a member to send the ring table");
 }
 
 /// The polling thread's loop. Each round goes through all configured addresses. A table from a
@@ -274,7 +274,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   while (!found && is_running() && steady_clock::now() < deadline)
     found = lookup.wait(stop_check_interval);
   if (!found) found = net::lookup_result{.error = errc::timed_out};
-  if (found->error) fail(address, {errc::unreachable, found->error.message()});
+  if (found->error) fail(address, failure(errc::unreachable, found->error.message()));
   return {found->addresses.begin(), found->addresses.end()};
 }
 
@@ -293,18 +293,18 @@ follower::poll_result follower::request_table(const http_server& server, millise
   const auto* path = std::get_if<std::string>(&server);
   const auto address = path ? *path : std::get<endpoint>(server).to_string();
   if (!received) return fail(address, received);
-  const auto& [status, body, cluster] = received.value;
+  const auto& [status, body, cluster] = *received;
   if (status == 204 && last_received_->tag != 0) return {last_received_, true};
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
     const auto reason = base::in_one_line(redacted_first_line(body, options.token));
-    fail(address, {code, "HTTP status " + std::to_string(status) + ' ' + reason});
+    fail(address, failure(code, "HTTP status " + std::to_string(status) + ' ' + reason));
     return {.has_http_status = true};
   }
   auto parsed = parse_table(body, *last_received_);
   if (!parsed) return fail(address, parsed);
-  parsed.value.cluster = cluster;
-  last_received_ = std::make_shared<table>(std::move(parsed.value));
+  parsed->cluster = cluster;
+  last_received_ = std::make_shared<table>(std::move(*parsed));
   return {last_received_, true};
 }
 

@@ -140,9 +140,9 @@ result<table> parse_table(std::string_view bytes, const table& previous) try {
   require(input.rest.empty(), "unexpected trailing bytes");
   require(std::ranges::max(parsed.owners) <= parsed.members.size(),
           "a segment is owned by a member that does not exist");
-  return {{}, std::move(parsed)};
+  return parsed;
 } catch (const std::invalid_argument& fault) {
-  return {{errc::not_a_member, std::string("invalid ring table: ") + fault.what()}};
+  return failure(errc::not_a_member, std::string("invalid ring table: ") + fault.what());
 }
 
 }  // namespace lifering::client_detail

@@ -11,13 +11,12 @@ namespace lifering {
 namespace cluster_detail {
 namespace {
 
-request<result<std::size_t>> join_request(cluster_driver& driver, std::vector<std::string> seeds,
-                                          milliseconds timeout) {
+request<result<>> join_request(cluster_driver& driver, std::vector<std::string> seeds,
+                               milliseconds timeout) {
   for (const auto& seed : seeds)
     throw_if(validate_seed(seed));
   if (seeds.empty()) seeds = driver.options().seeds;
-  return make_request<std::size_t>(driver, &cluster_driver::join, std::move(seeds),
-                                   clamp_timeout(timeout));
+  return make_request(driver, &cluster_driver::join, std::move(seeds), clamp_timeout(timeout));
 }
 
 request<result<leave_report>> leave_request(cluster_driver& driver, milliseconds timeout) {
@@ -88,16 +87,16 @@ cluster& cluster::start(std::string_view towards) {
   return *this;
 }
 
-result<std::size_t> cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
+result<> cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
   return cluster_detail::join_request(*driver_, std::move(seeds), timeout).wait();
 }
 
-pending_call cluster::join(std::vector<std::string> seeds, callback<result<std::size_t>> done) {
+pending_call cluster::join(std::vector<std::string> seeds, callback<result<>> done) {
   return cluster_detail::join_request(*driver_, std::move(seeds), default_timeout).then(done);
 }
 
 pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
-                           callback<result<std::size_t>> done) {
+                           callback<result<>> done) {
   return cluster_detail::join_request(*driver_, std::move(seeds), timeout).then(done);
 }
 
@@ -134,15 +133,15 @@ pending_call cluster::leave(milliseconds timeout, callback<result<leave_report>>
   return cluster_detail::leave_request(*driver_, timeout).then(done);
 }
 
-result<member_names> cluster::await_agreement(milliseconds timeout) {
+result<> cluster::await_agreement(milliseconds timeout) {
   return cluster_detail::agreement_request(*driver_, timeout).wait();
 }
 
-pending_call cluster::await_agreement(callback<result<member_names>> done) {
+pending_call cluster::await_agreement(callback<result<>> done) {
   return cluster_detail::agreement_request(*driver_, default_timeout).then(done);
 }
 
-pending_call cluster::await_agreement(milliseconds timeout, callback<result<member_names>> done) {
+pending_call cluster::await_agreement(milliseconds timeout, callback<result<>> done) {
   return cluster_detail::agreement_request(*driver_, timeout).then(done);
 }
 
@@ -197,7 +196,7 @@ readiness cluster::readiness() const {
 
 void cluster::update(member_update change) {
   const auto ended = cluster_detail::update_request(*driver_, std::move(change)).wait();
-  if (ended.error != errc::stopped && ended.error != errc::canceled) ended.or_throw();
+  if (ended.error() != errc::stopped && ended.error() != errc::canceled) ended.or_throw();
 }
 
 pending_call cluster::update(member_update change, callback<result<>> done) {

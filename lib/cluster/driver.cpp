@@ -559,9 +559,12 @@ void cluster_driver::on_query(const swim::query_received& query) {
   // When the application drops its last copy of the query, this deleter tells the sender that no
   // response will come. The protocol ignores that if the application has already responded.
   const std::shared_ptr<void> decline_guard(nullptr, [reply](void*) { reply(std::nullopt); });
-  const auto respond = [reply, decline_guard, max](std::string payload) {
-    throw_if(check_size(errc::message_too_large, "query response", payload.size(), max));
+  const auto respond = [reply, decline_guard, max](std::string payload) -> result<> {
+    if (const auto found =
+            check_size(errc::message_too_large, "query response", payload.size(), max))
+      return failure(found->code, found->text);
     reply(std::move(payload));
+    return {};
   };
   incoming_query incoming{query.from, query.topic, query.payload, max, respond, query.source};
   if (!is_from_operator) return dispatcher_->push(std::move(incoming));

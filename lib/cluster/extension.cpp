@@ -126,9 +126,23 @@ void extension::notify(question req, std::chrono::milliseconds timeout) const {
   query_request(cluster_driver::of(*cluster_), std::move(req), timeout).begin(nullptr);
 }
 
-result<member_names> extension::confirmed(std::chrono::milliseconds timeout) const {
-  return agreement_request(cluster_driver::of(*cluster_), timeout, swim::confirmation::own_record)
-      .wait();
+peer_confirmations extension::confirmed(std::chrono::milliseconds timeout) const {
+  const auto request = cluster_detail::agreement_request<peer_confirmations>(
+      cluster_driver::of(*cluster_), timeout, swim::confirmation::own_record);
+  return *request.wait();
+}
+
+peer_confirmations extension::await_agreement(std::chrono::milliseconds timeout) const {
+  const auto request =
+      cluster_detail::agreement_request<peer_confirmations>(cluster_driver::of(*cluster_), timeout);
+  return *request.wait();
+}
+
+peer_confirmations extension::leave(std::chrono::milliseconds timeout) const {
+  const auto request = cluster_detail::make_request<peer_confirmations>(
+      cluster_driver::of(*cluster_), &cluster_driver::leave,
+      cluster_detail::clamp_timeout(timeout));
+  return *request.wait();
 }
 
 std::string extension::reason_to_distrust_ring() const {

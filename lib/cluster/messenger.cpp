@@ -7,11 +7,17 @@ namespace lifering {
 namespace cluster_detail {
 namespace {
 
+outcome check_payload(const char* what, std::size_t size, std::size_t max_size) {
+  const auto found = check_size(errc::message_too_large, what, size, max_size);
+  return found ? outcome{found->code, found->text} : outcome{};
+}
+
 /// Sends a datagram to one member. Does not wait.
 result<> send_datagram(cluster_driver& driver, std::string_view to, std::string payload) {
   if (auto check = check_peer(driver, to); check.error) return std::move(check).as<void>();
   const auto max_size = driver.state().max_direct_payload;
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), max_size));
+  if (auto check = check_payload("message", payload.size(), max_size); check.error)
+    return std::move(check).as<void>();
   make_request(driver, &cluster_driver::send, std::string(to), /*reliable=*/false,
                std::move(payload))
       .begin(nullptr);
@@ -23,7 +29,8 @@ request<result<>> broadcast_request(cluster_driver& driver, std::string payload)
   if (auto check = check_peer(driver, std::nullopt); check.error)
     return completed_request(driver, std::move(check));
   const auto max_size = driver.state().max_broadcast_payload;
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), max_size));
+  if (auto check = check_payload("message", payload.size(), max_size); check.error)
+    return completed_request(driver, std::move(check));
   return make_request(driver, &cluster_driver::send, std::string(), /*reliable=*/false,
                       std::move(payload));
 }
@@ -32,7 +39,8 @@ request<result<>> broadcast_request(cluster_driver& driver, std::string payload)
 /// message.
 request<result<>> reliable_request(cluster_driver& driver, std::string_view to,
                                    std::string payload) {
-  throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::max_user_payload));
+  if (auto check = check_payload("message", payload.size(), swim::max_user_payload); check.error)
+    return completed_request(driver, std::move(check));
   if (auto check = check_peer(driver, to); check.error)
     return completed_request(driver, std::move(check));
   return make_request(driver, &cluster_driver::send, std::string(to), /*reliable=*/true,
@@ -45,7 +53,8 @@ request<result<query_result>> query_request(cluster_driver& driver, question req
                                             milliseconds timeout) {
   if (check_running(driver)) {
     const std::size_t size = req.topic.size() + req.payload.size();
-    throw_if(check_size(errc::message_too_large, "query", size, driver.state().max_query_payload));
+    if (auto check = check_payload("query", size, driver.state().max_query_payload); check.error)
+      return completed_request<query_result>(driver, std::move(check));
   }
   return make_request<query_result>(
       driver, [req = std::move(req), timeout](cluster_driver& self, swim::command_id id) {

@@ -71,7 +71,7 @@ inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milli
 /// can stop through no fault of the caller.
 inline bool check_running(const cluster_driver& driver) {
   const auto error = driver.not_running_error();
-  if (error == errc::not_started) result<>{error}.or_throw();
+  if (error == errc::not_started) throw_if(problem{errc::not_started, error.message()});
   return !error;
 }
 
@@ -90,17 +90,20 @@ request<result<Value>> make_request(cluster_driver& driver, auto step, auto... a
 }
 
 /// A request that completes immediately with the given outcome, such as an error found beforehand.
-inline request<result<>> completed_request(const cluster_driver& driver, outcome ended) {
-  return {driver,
-          [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
+template <class Value = void>
+request<result<Value>> completed_request(const cluster_driver& driver, outcome ended) {
+  return {driver, [ended = std::move(ended).as<Value>()](const auto& done) {
+            if (done) done->complete(ended);
+          }};
 }
 
 /// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
 /// confirm: that they have the same rings as we do (for cluster::await_agreement()), or that they
 /// know this member's latest change (for extension::confirmed()).
-inline auto agreement_request(cluster_driver& driver, milliseconds timeout,
-                              swim::confirmation wanted = swim::confirmation::same_rings) {
-  return make_request<member_names>(driver, &cluster_driver::agree, clamp_timeout(timeout), wanted);
+template <class Value = void>
+auto agreement_request(cluster_driver& driver, milliseconds timeout,
+                       swim::confirmation wanted = swim::confirmation::same_rings) {
+  return make_request<Value>(driver, &cluster_driver::agree, clamp_timeout(timeout), wanted);
 }
 
 /// Makes a request that sends a question to peers and collects their responses. It implements

@@ -16,7 +16,10 @@ std::string field_text(const Value& value) {
     out << base::quoted(value);
   } else if constexpr (std::is_same_v<Value, std::error_code>) {
     out << (value ? value.message() : "ok");
-  } else if constexpr (requires { value.has_value(); }) {
+  } else if constexpr (requires {
+                         value.has_value();
+                         *value;
+                       }) {
     out << (value ? field_text(*value) : "none");
   } else if constexpr (requires { typename Value::period; }) {
     out << std::chrono::duration<double>(value).count() << " s";
@@ -71,7 +74,7 @@ std::string to_string(const member_update& change) {
 }
 
 std::string to_string(const leave_report& report) {
-  return fields("acknowledged", report.acknowledged, "lagging", report.lagging);
+  return fields("acknowledged", report.acknowledged);
 }
 
 std::string to_string(const member_event& change) {

@@ -16,10 +16,11 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(local).running()) throw std::system_error(errc::stopped);
   phase == member_phase::draining ? local.drain() : local.serve();
-  const auto confirmed = wait ? extension(local).confirmed(timeout) : result<member_names>{};
-  // A timeout isn't thrown. Its result lists the members that have not confirmed the change, and we
+  const auto confirmed = wait ? extension(local).confirmed(timeout) : peer_confirmations{};
+  // A timeout isn't thrown. `lagging` lists the members that have not confirmed the change, and we
   // report those below.
-  const auto lagging = confirmed.error == errc::timed_out ? confirmed.value : confirmed.or_throw();
+  if (confirmed.outcome.error() != errc::timed_out) confirmed.outcome.or_throw();
+  const member_names& lagging = confirmed.lagging;
   json body{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) body["lagging"] = lagging;
   const std::string distrust = extension(local).reason_to_distrust_ring();
@@ -53,16 +54,17 @@ response post_drain_or_uncordon(context& shared, const request& req) {
 
 response post_leave(context& shared, const request& req) {
   accept_only(req, {"timeout_ms"});
-  const auto left = shared.cluster.leave(req.query.contains("timeout_ms") ? timeout_parameter(req)
-                                                                          : default_leave_timeout);
+  const auto timeout =
+      req.query.contains("timeout_ms") ? timeout_parameter(req) : default_leave_timeout;
+  const auto left = extension(shared.cluster).leave(timeout);
   // Fail only if the member has not left, or has lost data while leaving. Other errors, such as
   // missing acknowledgments from peers, are ignored: the member has left all the same, and
   // retrying the request would change nothing.
-  if (shared.cluster.self().state != member_state::left || left.error == errc::keys_lost)
-    left.or_throw();
+  if (shared.cluster.self().state != member_state::left || left.outcome.error() == errc::keys_lost)
+    left.outcome.or_throw();
   return json_response({{"name", shared.cluster.name()},
-                        {"acknowledged", left.value.acknowledged},
-                        {"lagging", left.value.lagging}});
+                        {"acknowledged", left.confirmed},
+                        {"lagging", left.lagging}});
 }
 
 response post_join(context& shared, const request& req) {
@@ -71,8 +73,8 @@ response post_join(context& shared, const request& req) {
   std::vector<std::string> seeds;
   for (std::string seed; std::getline(comma_separated, seed, ',');)
     seeds.push_back(seed);
-  const auto responded = shared.cluster.join(std::move(seeds), timeout_parameter(req)).or_throw();
-  return json_response({{"responded", responded}, {"members", shared.cluster.members().size()}});
+  shared.cluster.join(std::move(seeds), timeout_parameter(req)).or_throw();
+  return json_response({{"members", shared.cluster.members().size()}});
 }
 
 /// POST /force-leave: declares that a failed member won't return.
@@ -80,7 +82,7 @@ response post_force_leave(context& shared, const request& req) {
   accept_only(req, {"name"});
   const auto& name = parameter(req, "name");
   const auto forced = monitor(shared.cluster).force_leave(name);
-  if (forced.error == errc::unknown_member) {
+  if (forced.error() == errc::unknown_member) {
     throw http_error(404, "no failed member is named " + base::quoted(name) +
                               "; run 'lifering members --all' to list members");
   }

@@ -60,7 +60,7 @@ finding misconfigured(std::error_code code, const std::string& target, const std
     return {each.cause, doubt.empty() ? "there" : "unknown",
             target + ' ' + each.symptom + remark + ". " + doubt + remedy + '.'};
   }
-  return {"refused", "there",
+  return {"rejected", "there",
           target + " was rejected" + remark + ". Check the log of that process for the reason."};
 }
 

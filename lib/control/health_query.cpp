@@ -86,8 +86,10 @@ class health_query {
 
   static inspection await(pending_inspection& pending,
                           std::chrono::steady_clock::time_point deadline) {
-    if (pending.wait_until(deadline) == std::future_status::ready) return pending.get().value;
-    return {errc::timed_out, errc::timed_out};
+    if (pending.wait_until(deadline) != std::future_status::ready)
+      return {errc::timed_out, errc::timed_out};
+    const auto found = pending.get();
+    return found.value_or(inspection{found.error(), found.error()});
   }
 
   bool tests_paths() const { return depth_ != health_query_depth::with_all_absent; }
@@ -214,7 +216,8 @@ class health_query {
     }
     if (const std::size_t count = without_control.size()) {
       const question query{topic::balancer, "status", std::move(without_control)};
-      statuses.merge(messenger(local_).query(query, query_timeout(local_, count)).value.responses);
+      if (auto replies = messenger(local_).query(query, query_timeout(local_, count)))
+        statuses.merge(replies->responses);
     }
     std::map<std::string, member_names> names_by_status;
     for (const auto& [name, status] : statuses)
@@ -300,10 +303,10 @@ void peer_service::handle_view_query(const incoming_query& query) {
     if (!resp.condition.is_stalled) {
       const question status{topic::balancer, "status", {cluster_.name()}};
       auto outcome = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
-      resp.balancer_status = outcome.value.responses[cluster_.name()];
+      if (outcome) resp.balancer_status = outcome->responses[cluster_.name()];
     }
   }
-  query.respond(encode(std::move(resp), query.max_response_size));
+  query.respond(encode(std::move(resp), query.max_response_size)).or_throw();
 }
 
 }  // namespace lifering::control

@@ -323,9 +323,11 @@ void peer_service::handle_keys_query(const incoming_query& query) {
   } catch (const std::runtime_error& error) {
     problem = error.what();
   }
-  query.respond(
-      json_response({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}})
-          .body);
+  query
+      .respond(json_response(
+                   {{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}})
+                   .body)
+      .or_throw();
 }
 
 /// GET /keys: lists the ids of every member's encryption keys.

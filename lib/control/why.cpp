@@ -313,15 +313,15 @@ std::vector<endpoint> resolve_host_name(const cluster& local, const std::string&
 /// carries a name and not an address, so that a forged query can't make us contact arbitrary hosts.
 void peer_service::handle_reach_query(const incoming_query& query) {
   if (auto reach = try_to_reach(query.payload == cluster_.name() ? query.from : query.payload))
-    query.respond(encode(*reach));
+    query.respond(encode(*reach)).or_throw();
 }
 
 std::optional<reachability> peer_service::try_to_reach(const std::string& name) const {
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return std::nullopt;
   const auto found = extension(cluster_).inspect(known->address).get();
-  if (!found || found.value.udp == errc::busy) return std::nullopt;
-  return found.value.name == name ? reachability_of(found.value) : reachability{};
+  if (!found || found->udp == errc::busy) return std::nullopt;
+  return found->name == name ? reachability_of(*found) : reachability{};
 }
 
 /// Responds with our recent rejections, as a JSON array of [reason, address, name, age in seconds].
@@ -343,7 +343,7 @@ void peer_service::handle_rejections_query(const incoming_query& query) {
   }
   while (!rows.empty() && json_response(rows).body.size() > query.max_response_size)
     rows.erase(rows.size() - 1);
-  query.respond(json_response(rows).body);
+  query.respond(json_response(rows).body).or_throw();
 }
 
 /// GET /why: explains why a process is not a healthy member.

@@ -23,11 +23,11 @@ struct counters {
                                  "Total number of incoming TCP connections accepted from peers."};
   base::counter streams_failed{"streams_failed",
                                "Total number of TCP connections that failed or timed out."};
-  base::counter streams_rejected_limit{"streams_refused",
+  base::counter streams_rejected_limit{"streams_rejected",
                                        "Total number of TCP connections rejected because the "
                                        "connection limit (limits.streams) was reached."};
   base::counter streams_rejected_source{
-      "streams_refused_source",
+      "streams_rejected_source",
       "Total number of TCP connections rejected because the "
       "per-source limit (limits.streams_per_source) was reached."};
   base::counter accept_errors{"accept_errors",

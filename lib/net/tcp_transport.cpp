@@ -11,9 +11,10 @@ class tcp_selector final : public transport {
   transport_traits traits() const override { return {.name = "TCP", .carries_datagrams = false}; }
 
   result<endpoint> open(const endpoint&, std::shared_ptr<listener>) override {
-    return {{errc::invalid_option,
-             "the result of tcp_transport() can only be assigned to options::transport; do not "
-             "call open() on it or wrap it in a custom transport"}};
+    return failure(
+        errc::invalid_option,
+        "the result of tcp_transport() can only be assigned to options::transport; do not "
+        "call open() on it or wrap it in a custom transport");
   }
   void async_connect(const endpoint&, connected done) override { done(errc::not_started, nullptr); }
   void close() override {}

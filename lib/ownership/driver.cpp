@@ -153,8 +153,12 @@ void ownership_driver::drive(auto change) {
   if (!without_release.empty()) release_together(std::move(without_release));
   for (std::size_t i = 0; i < receivers.size(); ++i) {
     result<enter_result>& response = effects.responses[i].second;
-    result<entry> entered{{response.error, std::move(response.message)}, {}};
-    access::fill(entered.value, std::move(response.value));
+    if (!response) {
+      receivers[i]->complete(failure(response));
+      continue;
+    }
+    entry entered;
+    access::fill(entered, std::move(*response));
     receivers[i]->complete(std::move(entered));
   }
 }
@@ -190,7 +194,7 @@ void ownership_driver::start() {
         if (query.payload.empty()) leases_.notified();
         holds = leases_.announced(now).holds_shards;
       });
-      query.respond(holds ? holds_shards_text : "");
+      query.respond(holds ? holds_shards_text : "").or_throw();
     };
     listeners_ = {messenger(cluster_).on_query(topic_, handle_query),
                   cluster_.on_event([this](const event&) { wake_gossip(); })};
@@ -228,7 +232,7 @@ void ownership_driver::stop() {
   lock.unlock();
 
   for (const auto& [id, done] : waiting)
-    done->complete({{errc::stopped, has_left_text}, {}});
+    done->complete(failure(errc::stopped, has_left_text));
   for (const listener& each : listeners_)
     each.remove();
   if (store_hangs) store_thread_.detach();
@@ -260,15 +264,15 @@ void ownership_driver::enter(std::string_view key, milliseconds timeout, receive
                 now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1}));
   });
   if (is_full) {
-    done->complete({{errc::busy, "too many requests are waiting; try again later"}, {}});
+    done->complete(failure(errc::busy, "too many requests are waiting; try again later"));
   } else if (done) {  // drive() did nothing, because we have stopped.
-    done->complete({{errc::stopped, has_left_text}, {}});
+    done->complete(failure(errc::stopped, has_left_text));
   }
 }
 
 void ownership_driver::cancel(request_id id) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    keys_.reject(id, {errc::canceled, "the request was canceled"}, now);
+    keys_.reject(id, failure(errc::canceled, "the request was canceled"), now);
     balance_waits_.erase(id);
   });
 }
@@ -295,7 +299,7 @@ void ownership_driver::wait_balanced(milliseconds timeout, balance_receiver done
     balance_waits_[id] = {now + timeout, std::move(done)};
   });
   // drive() did nothing, because we have stopped.
-  if (done) done->complete({errc::stopped, has_left_text});
+  if (done) done->complete(failure(errc::stopped, has_left_text));
 }
 
 time_point ownership_driver::complete_balance_waits(time_point now) {
@@ -307,11 +311,11 @@ time_point ownership_driver::complete_balance_waits(time_point now) {
   for (auto& [id, wait] : std::exchange(balance_waits_, {})) {
     const auto& [deadline, done] = wait;
     if (leases_.is_leaving()) {
-      done->complete({errc::stopped, has_left_text});
+      done->complete(failure(errc::stopped, has_left_text));
     } else if (is_balanced) {
       done->complete({});
     } else if (now >= deadline) {
-      done->complete({errc::timed_out, explain_balance_timeout(describe(now))});
+      done->complete(failure(errc::timed_out, explain_balance_timeout(describe(now))));
     } else {
       next = std::min(next, deadline);
       balance_waits_[id] = std::move(wait);
@@ -352,7 +356,7 @@ struct ownership_driver::handler_call {
   std::weak_ptr<ownership_driver> owner;
   tenure_data_ptr data;
   result<> returned;
-  result<> reported{errc::canceled, "the handler did not call its completion callback"};
+  result<> reported = failure(errc::canceled, "the handler did not call its completion callback");
 };
 
 void ownership_driver::call_handler(handler_kind kind, tenure_data_ptr data) {
@@ -369,7 +373,7 @@ void ownership_driver::call_handler(handler_kind kind, tenure_data_ptr data) {
     const auto done = std::make_shared<handler_call::shared_completion>();
     done->call = call;
     if (uses_state && !data->is_valid(boot_time()))
-      return done->report({errc::canceled, lease_expired_text});
+      return done->report(failure(errc::canceled, lease_expired_text));
     if (!function) return done->report({});
     call->returned = base::run_catching([&] {
       function(access::make_tenure(data),
@@ -384,7 +388,7 @@ void ownership_driver::release_together(std::vector<tenure_data_ptr> all) {
     self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
       for (const tenure_data_ptr& each : all) {
         self->keys_.handler_finished(
-            *each, each->is_valid(now) ? result<>{} : result<>{errc::canceled, lease_expired_text},
+            *each, each->is_valid(now) ? result<>{} : failure(errc::canceled, lease_expired_text),
             now);
       }
     });
@@ -417,7 +421,7 @@ void ownership_driver::run_store_calls() {
     is_calling_store_ = true;
     lock.unlock();
     store_reply reply{.type = store_reply::kind::unknown};
-    reply.error = base::run_catching([&] { reply = perform(*request); }).message;
+    reply.error = base::run_catching([&] { reply = perform(*request); }).message();
     drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
       is_calling_store_ = false;
       leases_.handle_reply(reply, now);
@@ -433,13 +437,13 @@ store_reply ownership_driver::perform(const store_request& request) {
   using enum store_request::kind;
   const store_reply rejection{.type = store_reply::kind::rejected};
   const auto& [type, keys, record, timeout] = request;
-  if (type == list) return {.records = base::value_or_throw(store_->list(group_, timeout))};
-  if (type == get) return {.records = base::value_or_throw(store_->get(group_, keys, timeout))};
+  if (type == list) return {.records = store_->list(group_, timeout).or_throw()};
+  if (type == get) return {.records = store_->get(group_, keys, timeout).or_throw()};
   if (type == erase) {
-    auto erased = store_->erase(group_, record.key, record.version, timeout);
-    return base::value_or_throw(std::move(erased)) ? store_reply{} : rejection;
+    return store_->erase(group_, record.key, record.version, timeout).or_throw() ? store_reply{}
+                                                                                 : rejection;
   }
-  const auto version = base::value_or_throw(store_->write(group_, record, timeout)).value_or("");
+  const auto version = store_->write(group_, record, timeout).or_throw().value_or("");
   return version.empty() ? rejection : store_reply{.version = version};
 }
 
@@ -490,8 +494,9 @@ void ownership_driver::run_gossip() {
 void ownership_driver::send_holder_query(const std::string& name, milliseconds timeout) {
   const auto handle_response = [weak = weak_from_this()](const result<query_result>& outcome) {
     const auto self = weak.lock();
-    const auto& responses = outcome.value.responses;
-    if (!self || responses.empty() || responses.begin()->second != holds_shards_text) return;
+    if (!self || !outcome) return;
+    const auto& responses = outcome->responses;
+    if (responses.empty() || responses.begin()->second != holds_shards_text) return;
     self->drive([&](time_point now)
                     LIFERING_NO_THREAD_SAFETY_ANALYSIS { self->leases_.holder_confirmed(now); });
   };
@@ -541,7 +546,7 @@ void ownership_driver::publish(service_map entries) {
         log_level::error,
         settings_.name +
             ": Failed to advertise this member; peers cannot forward requests to it: " +
-            done.message);
+            done.message());
   }
 }
 
@@ -567,10 +572,10 @@ void ownership_driver::report(time_point now) {
                              : state.balanced && state.stuck_keys == 0;
   if (is_stable) made.settled_in = phase_;
   if (const std::uint64_t lost = keys_.statistics().lost_in_leave; lost > 0) {
-    made.handoff_result = {
-        errc::keys_lost,
-        base::quoted(settings_.name) + " lost " + std::to_string(lost) +
-            " keys that could not be released during shutdown; see the log for the cause"};
+    made.handoff_result =
+        failure(errc::keys_lost,
+                base::quoted(settings_.name) + " lost " + std::to_string(lost) +
+                    " keys that could not be released during shutdown; see the log for the cause");
   }
   extension(cluster_).report(*this, std::move(made));
 }

@@ -110,7 +110,7 @@ void key_machine::reject(request_id id, const result<>& reason, time_point now) 
   const auto found = requests_.find(id);
   if (found == requests_.end()) return;
   key_state& key = *found->second.key;
-  respond(id, {reason, {}});
+  respond(id, failure(reason));
   advance_key(key, now);
 }
 
@@ -140,7 +140,7 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
     ++counters_.failed;
     log(notice::kind::handler_failed, "The " + name_of(*handler_in(tenure.stage)) +
                                           " handler failed for key " + base::quoted(data.key) +
-                                          ": " + outcome.message);
+                                          ": " + outcome.message());
   }
 
   switch (tenure.stage) {
@@ -708,7 +708,8 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
       counters_.acquired > 0
           ? "start handler failed for key "
           : "this member has not yet acquired any keys: acquire handler failed for key ";
-  recent_error_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + error_shown_for};
+  recent_error_ = {prefix + base::quoted(*key.name) + ": " + error.message(),
+                   now + error_shown_for};
 }
 
 void key_machine::release_failed(key_state& key, const result<>& error, time_point now) {
@@ -726,8 +727,9 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   retry.note_failure(now, std::max(took, min_release_pause), max_release_pause);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
   if (shard.phase == shard_phase::open)
-    recent_error_ = {"release handler failed for " + base::quoted(*key.name) + ": " + error.message,
-                     retry.until + error_shown_for};
+    recent_error_ = {
+        "release handler failed for " + base::quoted(*key.name) + ": " + error.message(),
+        retry.until + error_shown_for};
 }
 
 void key_machine::release_succeeded(key_state& key, time_point now) {
@@ -878,15 +880,15 @@ void key_machine::respond_to_requests(key_state& key, time_point now) {
   while (path.to && !key.requests.empty()) {
     const request_id oldest = *key.requests.begin();
     if (path.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at()) break;
-    respond(oldest, {{}, {.holder = path.to}});
+    respond(oldest, enter_result{.holder = path.to});
   }
   if (path.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
-    respond_to_all(key, {{errc::stopped, has_left_text}, {}});
+    respond_to_all(key, failure(errc::stopped, has_left_text));
   } else if (shard.is_served() && is_stuck(key)) {
-    respond_to_all(key, {{errc::timed_out, describe_stuck(key, now)}, {}});
+    respond_to_all(key, failure(errc::timed_out, describe_stuck(key, now)));
   } else if (shard.is_served() && !key.start_error && now < key.start_backoff.until) {
-    respond_to_all(key, {key.start_error, {}});
+    respond_to_all(key, failure(key.start_error));
   }
 }
 
@@ -911,20 +913,21 @@ void key_machine::admit_all(key_state& key) {
   const bool is_late = shard_at(key.shard).phase == shard_phase::draining;
   key.tenure->data->are_guards_valid = true;
   key.tenure->data->add_guards(key.requests.size(), is_late);
-  respond_to_all(key, {{}, {.tenure = key.tenure->data, .is_late = is_late}});
+  respond_to_all(key, enter_result{.tenure = key.tenure->data, .is_late = is_late});
 }
 
 result<> key_machine::reason_of_timeout(const key_state& key, time_point now) const {
   const std::string error = leases_.error_message(now);
   const std::string cause = error.empty() ? "" : "; " + error;
-  if (!has_lease_) return {errc::unreachable, "this member has no lease" + cause};
+  if (!has_lease_) return failure(errc::unreachable, "this member has no lease" + cause);
   if (shard_at(key.shard).is_served())
-    return {errc::timed_out, "timed out waiting for the key to be acquired or released"};
+    return failure(errc::timed_out, "timed out waiting for the key to be acquired or released");
   if (leases_.sessions().location_of(key.shard).target == nullptr)
-    return {errc::timed_out, "no member is currently available to hold keys" + cause};
-  return {errc::timed_out,
-          "timed out waiting for the key: either a handoff is in progress, or the member that "
-          "holds the key is unresponsive"};
+    return failure(errc::timed_out, "no member is currently available to hold keys" + cause);
+  return failure(
+      errc::timed_out,
+      "timed out waiting for the key: either a handoff is in progress, or the member that "
+      "holds the key is unresponsive");
 }
 
 // --- For the operator ---

@@ -20,23 +20,23 @@ bool is_valid_key(std::string_view key) {
 }
 
 result<> bad_key_error(std::string_view key) {
-  if (key.empty()) return {errc::empty_key, "the key must not be empty"};
-  return {errc::message_too_large, "the key " + base::quoted(key) +
-                                       " is too long; the maximum is " + std::to_string(max_key) +
-                                       " bytes"};
+  if (key.empty()) return failure(errc::empty_key, "the key must not be empty");
+  return failure(errc::message_too_large, "the key " + base::quoted(key) +
+                                              " is too long; the maximum is " +
+                                              std::to_string(max_key) + " bytes");
 }
 
-/// Sets `entered` and returns true if the request needs no waiting.
+/// Overwrites `entered`, which must have a value, and returns true if the request needs no waiting.
 bool try_enter(ownership_driver& driver, std::string_view key, result<entry>& entered) {
-  if (is_valid_key(key)) return driver.try_enter(key, entered.value);
-  entered = {bad_key_error(key), {}};
+  if (is_valid_key(key)) return driver.try_enter(key, *entered);
+  entered = failure(bad_key_error(key));
   return true;
 }
 
 pending_call enter_and_call(ownership_driver& driver, std::string_view key, milliseconds timeout,
                             callback<result<entry>>& done) {
   const auto& thread = extension(driver.members()).callbacks();
-  if (result<entry> entered; try_enter(driver, key, entered))
+  if (result<entry> entered = entry(); try_enter(driver, key, entered))
     return base::complete_inline(thread, done, std::move(entered));
   return base::complete_async(thread, done,
                               [&](auto to) { driver.enter(key, timeout, std::move(to)); });
@@ -122,7 +122,7 @@ ownership::~ownership() {
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
-  result<entry> entered;
+  result<entry> entered = entry();
   if (!ownership_detail::try_enter(*driver_, key, entered)) {
     entered = base::wait_for_result<result<entry>>(
         [&](auto done) { driver_->enter(key, timeout, std::move(done)); });

@@ -49,9 +49,9 @@ struct store_error {
 
 template <class Work>
 auto as_result(Work work) -> result<decltype(work())> try {
-  return {{}, work()};
+  return work();
 } catch (const store_error& error) {
-  return {{error.code, error.message}, {}};
+  return failure(error.code, error.message);
 }
 
 /// The idle connections to a store. Each call has a connection to itself, so it never waits for

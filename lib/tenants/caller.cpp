@@ -48,19 +48,17 @@ std::error_code rejection_code(const portable_code& code,
   return {value, unlisted};
 }
 
-result<std::string> failure(errc code, const request& req, const std::string& what) {
-  return {{code, "request for tenant " + base::quoted(req.key) + ' ' + what}, {}};
+result<std::string> request_failure(errc code, const request& req, const std::string& what) {
+  return failure(code, "request for tenant " + base::quoted(req.key) + ' ' + what);
 }
 
 }  // namespace
 
 result<std::string> result_of(reply last, std::span<const std::error_category* const> categories) {
-  const auto error = [&](std::error_code code) {
-    return result<std::string>{{code, std::move(last.text)}, {}};
-  };
+  const auto error = [&](std::error_code code) { return failure(code, std::move(last.text)); };
   switch (last.type) {
     case reply_type::succeeded:
-      return {{}, std::move(last.text)};
+      return std::move(last.text);
     case reply_type::rejected:
       return error(rejection_code(last.code, categories));
     case reply_type::too_large:
@@ -82,9 +80,10 @@ std::uint64_t caller::begin(request req, milliseconds timeout, time_point now) {
   const result<> allowed =
       timeout > milliseconds::zero()
           ? check_room(req)
-          : failure(errc::timed_out, req, "timed out: its timeout had expired before the call");
+          : request_failure(errc::timed_out, req,
+                            "timed out: its timeout had expired before the call");
   if (!allowed) {
-    out_.results.push_back({number, req.type, std::move(req.key), {}, {allowed, {}}});
+    out_.results.push_back({number, req.type, std::move(req.key), {}, failure(allowed)});
     return number;
   }
 
@@ -106,8 +105,8 @@ result<> caller::check_room(const request& req) const {
   if (!is_queue_full && pending_bytes_ < max_full_queues * options_.max_queue_size) return {};
   const std::string scope =
       is_queue_full ? "tenant " + base::quoted(req.key) : "all tenants combined";
-  return {errc::busy, "too many pending requests for " + scope + " (max_queue_size is " +
-                          std::to_string(options_.max_queue_size) + " bytes); retry later"};
+  return failure(errc::busy, "too many pending requests for " + scope + " (max_queue_size is " +
+                                 std::to_string(options_.max_queue_size) + " bytes); retry later");
 }
 
 void caller::cache_clock_reading(const std::string& address, const clock_reading& given,
@@ -185,7 +184,7 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   if (is_final(got.type))
     return end(number, result_of(std::move(got), options_.error_categories), now);
   if (got.type == reply_type::stopped && address.empty())
-    return end(number, {{errc::stopped, std::move(got.text)}, {}}, now);
+    return end(number, failure(errc::stopped, std::move(got.text)), now);
   pending.may_be_applied |= got.may_be_applied;
   if (got.type == reply_type::busy) pending.overload = got.text;
   pending.overload ? give_up(pending, now) : retry(pending, address, got, now);
@@ -198,9 +197,10 @@ void caller::give_up(call& pending, time_point now) {
   if (!is_read && pending.open_attempts > 0) return schedule(pending, pending.deadline, "");
   end(req.number,
       !is_read && pending.may_be_applied
-          ? failure(errc::unreachable, req,
-                    "may have been applied, but was not retried because " + *pending.overload)
-          : failure(errc::busy, req, "failed because " + *pending.overload),
+          ? request_failure(
+                errc::unreachable, req,
+                "may have been applied, but was not retried because " + *pending.overload)
+          : request_failure(errc::busy, req, "failed because " + *pending.overload),
       now);
 }
 
@@ -208,11 +208,10 @@ void caller::retry(call& pending, const std::string& address, const reply& got, 
   if (got.type == reply_type::needs_clock_reading &&
       must_not_send_to(pending, got.sender_clocks.member)) {
     return end(pending.req.number,
-               {{errc::unreachable, "not retrying the request for tenant " +
-                                        base::quoted(pending.req.key) +
-                                        " because it may be causing crashes: two members "
-                                        "became unresponsive while handling it"},
-                {}},
+               failure(errc::unreachable, "not retrying the request for tenant " +
+                                              base::quoted(pending.req.key) +
+                                              " because it may be causing crashes: two members "
+                                              "became unresponsive while handling it"),
                now);
   }
   const bool was_executable =
@@ -270,7 +269,8 @@ void caller::advance(time_point now) {
     const std::string why = pending.last_error.empty()
                                 ? "the tenant is busy or is moving to another member"
                                 : pending.last_error;
-    end(pending.req.number, failure(errc::timed_out, pending.req, "timed out: " + why), now);
+    end(pending.req.number, request_failure(errc::timed_out, pending.req, "timed out: " + why),
+        now);
   }
 }
 

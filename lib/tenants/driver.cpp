@@ -40,9 +40,10 @@ class guard_permit final : public permit {
 /// Returns the result of a call of the state store, or its exception as an error.
 template <class Call>
 std::invoke_result_t<Call> result_of_store(Call call) {
-  std::invoke_result_t<Call> returned;
-  const result<> ran = base::run_catching([&] { returned.value = base::value_or_throw(call()); });
-  return {ran, std::move(returned.value)};
+  std::optional<std::invoke_result_t<Call>> returned;
+  const result<> ran = base::run_catching([&] { returned = call(); });
+  if (!ran) return failure(ran);
+  return *std::move(returned);
 }
 
 }  // namespace
@@ -203,7 +204,7 @@ void tenants_driver::call_store(const scheduler::store_call& call) {
   }
   auto found = result_of_store(
       [&] { return states_->load(options_.name, call.queries, options_.store_timeout); });
-  if (!found.value.empty()) watch_.set_time(found.value.front().time);
+  if (found && !found->empty()) watch_.set_time(found->front().time);
   drive([&](time_point now)
             LIFERING_REQUIRES(mutex_) { scheduler_.loaded(call, std::move(found), now); });
 }
@@ -255,7 +256,7 @@ void tenants_driver::stop_accepting_requests() {
     is_stopped_ = true;
     timer_wakeup_.notify_one();
     for (const auto& [number, done] : result_handlers_)
-      caller_.end(number, {{errc::stopped, stopped_text}, {}}, now);
+      caller_.end(number, failure(errc::stopped, stopped_text), now);
     scheduler_.stop(now);
   });
   if (timer_thread_.joinable()) timer_thread_.join();
@@ -304,7 +305,7 @@ std::function<void()> tenants_driver::begin(request req, milliseconds timeout,
                                             result_handler done) {
   std::uint64_t number = 0;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
+    if (is_stopped_) return done(failure(errc::stopped, stopped_text));
     caller_.cache_clock_reading("", read_clocks(now), now);
     number = caller_.begin(std::move(req), timeout, now);
     result_handlers_.emplace(number, std::move(done));
@@ -313,7 +314,7 @@ std::function<void()> tenants_driver::begin(request req, milliseconds timeout,
     const auto self = weak.lock();
     if (!self) return;
     self->drive([&](time_point now) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
-      self->caller_.end(number, {{errc::canceled, "the call was canceled"}, {}}, now);
+      self->caller_.end(number, failure(errc::canceled, "the call was canceled"), now);
     });
   };
 }
@@ -346,7 +347,7 @@ std::optional<result<std::string>> tenants_driver::read_inline(std::string_view 
 
 void tenants_driver::serve(origin_id from, request req) {
   if (entry found = keys_extension_->try_enter(req.key); found.guard || found.holder || is_stopped_)
-    return admit_or_redirect(from, std::move(req), {{}, std::move(found)});
+    return admit_or_redirect(from, std::move(req), std::move(found));
   if (watch_.may_serve() && keys_extension_->is_served_here(req.key)) {
     bool is_rejected = false;
     drive([&](time_point now)
@@ -365,9 +366,10 @@ void tenants_driver::serve(origin_id from, request req) {
 }
 
 void tenants_driver::admit_or_redirect(origin_id from, request req, result<entry> entered) {
-  guard& held = entered.value.guard;
+  entry place = entered ? std::move(*entered) : entry();
+  guard& held = place.guard;
   location found{.is_here = bool(held), .error = entered};
-  if (const auto& other = entered.value.holder) {
+  if (const auto& other = place.holder) {
     found.holder = other->name;
     if (const auto port = other->services.find(port_service_); port != other->services.end())
       found.address = port->second;

@@ -80,10 +80,10 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
   if (!found) {
     notices_.push_back({notice::kind::store_error, "state store request failed for tenant " +
                                                        base::quoted(known_.key) + ": " +
-                                                       found.message});
+                                                       found.message()});
     return retry_all(notices_.back().text);
   }
-  state_record& record = found.value;
+  state_record& record = *found;
   if (known_.is_lost_in(record)) notices_.push_back({notice::kind::rollback, "", reloads_});
   notices_.push_back({notice::kind::loaded});
   if (!is_loaded_ || record.version != known_.version) {
@@ -103,8 +103,8 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
 
 void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
   if (!was_made) {
-    fail_and_unload(notice::kind::store_error, was_made.message);
-  } else if (!was_made.value) {
+    fail_and_unload(notice::kind::store_error, was_made.message());
+  } else if (!was_made.value()) {
     was_rejected_ = true;
     fail_and_unload(notice::kind::conflict,
                     "write conflict: another writer has locked or modified the tenant's record");
@@ -224,18 +224,17 @@ void holder::keep_response(std::string name, const request& req, const reply& ma
 }
 
 reply holder::call_tenant(const auto& function, std::size_t max_size, const char* limit_name) {
-  result<std::string> got;
+  result<std::string> got = std::string();
   const result<> ran = base::run_catching([&] { got = function(); });
-  if (!ran) return internal_error_reply(threw_text, ran.message);
-  if (tenants::is_rejection(got.error)) {
+  if (!ran) return internal_error_reply(threw_text, ran.message());
+  if (tenants::is_rejection(got.error())) {
     return {.type = reply_type::rejected,
-            .text = got.message.substr(0, options_.max_request_size),
-            .code = {got.error.value(), got.error.category().name()}};
+            .text = got.message().substr(0, options_.max_request_size),
+            .code = {got.error().value(), got.error().category().name()}};
   }
-  if (!got) return internal_error_reply(invalid_code_text, got.message);
-  if (got.value.size() > max_size)
-    return too_large("the response", got.value.size(), limit_name, max_size);
-  return {reply_type::succeeded, std::move(got.value)};
+  if (!got) return internal_error_reply(invalid_code_text, got.message());
+  if (got->size() > max_size) return too_large("the response", got->size(), limit_name, max_size);
+  return {reply_type::succeeded, std::move(*got)};
 }
 
 reply holder::internal_error_reply(const char* what, const std::string& details) {
@@ -287,7 +286,7 @@ reply holder::erase(pass& current) {
 std::optional<reply> holder::encode_state(pass& current) {
   std::string encoded;
   const result<> ran = base::run_catching([&] { encoded = object_->encode(); });
-  if (!ran) return internal_error_reply(threw_text, ran.message);
+  if (!ran) return internal_error_reply(threw_text, ran.message());
   // Reject a state above `max_state_size` only if it has grown. A member with a higher limit may
   // have stored a larger state, and changes that shrink it must still work.
   if (encoded.size() > std::max(options_.max_state_size, state().size()))
@@ -307,7 +306,7 @@ bool holder::ensure_object() {
   const result<> ran = base::run_catching([&] { object_ = factory_(known_.key, state()); });
   if (object_) return true;
   decoding_error_ = "failed to decode the stored state of tenant " + base::quoted(known_.key) +
-                    ": " + (ran ? "the tenant_factory returned null" : ran.message);
+                    ": " + (ran ? "the tenant_factory returned null" : ran.message());
   return false;
 }
 

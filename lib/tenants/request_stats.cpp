@@ -26,7 +26,7 @@ std::int64_t second_of(base::time_point time) {
 void request_stats::record(operation type, std::string_view key, const result<>& ended,
                            base::duration latency, base::time_point now) {
   operation_stats& stats = operations_.at(static_cast<std::size_t>(type) - 1);
-  ++stats.outcomes[static_cast<std::size_t>(outcome_of(ended.error))];
+  ++stats.outcomes[static_cast<std::size_t>(outcome_of(ended.error()))];
   const std::int64_t microseconds = latency / std::chrono::microseconds(1);
   const auto bucket = std::ranges::lower_bound(bucket_bounds, microseconds);
   ++stats.buckets[static_cast<std::size_t>(bucket - bucket_bounds.begin())];
@@ -35,11 +35,11 @@ void request_stats::record(operation type, std::string_view key, const result<>&
   second& current = seconds_[static_cast<std::size_t>(second_of(now)) % seconds_.size()];
   if (current.number != second_of(now)) current = {second_of(now)};
   ++current.requests;
-  if (ended.error != errc::busy && ended.error != errc::timed_out &&
-      ended.error != errc::unreachable)
+  if (ended.error() != errc::busy && ended.error() != errc::timed_out &&
+      ended.error() != errc::unreachable)
     return;
   ++current.failures;
-  last_error_ = ended.message;
+  last_error_ = ended.message();
   auto& by_tenant = current.failures_by_tenant;
   if (const std::string tenant(key);
       by_tenant.size() < max_tenants_per_second || by_tenant.contains(tenant))

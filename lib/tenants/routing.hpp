@@ -38,7 +38,8 @@ inline milliseconds location_timeout(bool may_serve) {
 inline std::optional<reply> route(const location& found, const serving_state& self) {
   if (self.is_stopped) return reply{reply_type::stopped, stopped_text};
   if (found.is_here && self.may_serve) return std::nullopt;
-  if (found.error.error == errc::stopped) return reply{reply_type::stopped, found.error.message};
+  if (found.error.error() == errc::stopped)
+    return reply{reply_type::stopped, found.error.message()};
   if (!found.address.empty()) return reply{reply_type::redirect, found.address};
   if (!found.holder.empty()) {
     return reply{reply_type::retry,
@@ -46,7 +47,7 @@ inline std::optional<reply> route(const location& found, const serving_state& se
                      " holds the tenant but has not advertised a port for tenant requests"};
   }
   if (!self.store_error.empty()) return reply{reply_type::retry, self.store_error};
-  return reply{reply_type::retry, found.is_here ? unverified_text : found.error.message};
+  return reply{reply_type::retry, found.is_here ? unverified_text : found.error.message()};
 }
 
 }  // namespace lifering::tenants_detail

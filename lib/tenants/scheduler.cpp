@@ -37,9 +37,9 @@ reply sweep_reply(bool is_returned, const char* bottleneck) {
 /// The result of a store call, which also fails if it has the wrong number of values.
 template <class Value>
 result<> outcome_of(const result<std::vector<Value>>& returned, std::size_t expected) {
-  if (!returned || returned.value.size() == expected) return returned;
-  return {errc::unreachable, "the store returned " + std::to_string(returned.value.size()) +
-                                 " results for " + std::to_string(expected) + " tenants"};
+  if (!returned || returned->size() == expected) return returned;
+  return failure(errc::unreachable, "the store returned " + std::to_string(returned->size()) +
+                                        " results for " + std::to_string(expected) + " tenants");
 }
 
 }  // namespace
@@ -447,13 +447,12 @@ void scheduler::loaded(const store_call& call, result<std::vector<state_record>>
   const std::vector<activation*>& tenants = call.group.tenants;
   const result<> outcome = outcome_of(found, tenants.size());
   store_queue_.end_call(call.group, static_cast<bool>(outcome), now);
-  found.value.resize(tenants.size());
   for (std::size_t i = 0; i < tenants.size(); ++i) {
     tenants[i]->has_load_failed = !outcome;
-    const std::size_t memory = 2 * found.value[i].state.size();
+    const std::size_t memory = outcome ? 2 * found->at(i).state.size() : 0;
     set_reserved_memory(*tenants[i], memory);
     if (tenants[i]->memory != 0) set_memory(*tenants[i], std::max(tenants[i]->memory, memory));
-    tenants[i]->loaded = {outcome, std::move(found.value[i])};
+    tenants[i]->loaded = outcome ? result<state_record>(std::move(found->at(i))) : failure(outcome);
     make_ready(*tenants[i], now);
   }
 }
@@ -468,7 +467,7 @@ void scheduler::saved(const store_call& call, const result<std::vector<bool>>& w
     member_snapshot seen = member;
     seen.is_held = member.is_held && tenant.batch.front().held->is_valid();
     tenant.has_save_failed = !outcome;
-    tenant.machine.saved({outcome, outcome && were_made.value[i]}, seen);
+    tenant.machine.saved(outcome ? result<bool>(bool{were_made->at(i)}) : failure(outcome), seen);
     proceed(tenant, holder::need::nothing, now);
   }
 }

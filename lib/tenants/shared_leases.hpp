@@ -26,18 +26,19 @@ class shared_leases final : public lease_store {
   /// Returns the id of the group's state store. If there is none, registers `if_none`. If that is
   /// empty, registers nothing, and returns an empty id.
   result<std::string> state_store_id(const std::string& if_none, milliseconds timeout) {
-    result<std::string> id;
+    std::string id;
     const result<> ran = base::run_catching([&] {
       const std::string key = "state-store";
-      auto found = base::value_or_throw(get(group_, {key}, timeout));
+      auto found = get(group_, {key}, timeout).or_throw();
       if (found.empty() && if_none.empty()) return;
       if (found.empty()) {
-        base::value_or_throw(write(group_, {key, "", if_none}, timeout));
-        found = base::value_or_throw(get(group_, {key}, timeout));
+        write(group_, {key, "", if_none}, timeout).or_throw();
+        found = get(group_, {key}, timeout).or_throw();
       }
-      id.value = found.at(0).value;
+      id = found.at(0).value;
     });
-    return ran ? id : result<std::string>{ran, {}};
+    if (!ran) return failure(ran);
+    return id;
   }
 
   result<std::vector<lease_record>> list(const std::string& group, milliseconds timeout) override {

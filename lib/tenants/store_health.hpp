@@ -66,7 +66,7 @@ class store_health {
   /// must_compare(). That id is empty if none is registered yet. Returns whether the tenants in
   /// memory must be loaded again.
   bool opened(const state_group& found, const std::optional<result<std::string>>& group_id) {
-    if (group_id && *group_id) group_id_ = group_id->value;
+    if (group_id && *group_id) group_id_ = group_id->value();
     if (found.cluster != cluster_) {
       mismatch_ =
           "the tenants in the state store belong to cluster " + base::quoted(found.cluster) +
@@ -75,13 +75,13 @@ class store_health {
           "cluster was renamed, update the cluster column in the store's groups table";
     } else if (group_id && !*group_id) {
       if (found.id != accepted_.id)
-        mismatch_ =
-            "failed to get the expected state store id from the lease store: " + group_id->message;
-    } else if (group_id && group_id->value.empty()) {
+        mismatch_ = "failed to get the expected state store id from the lease store: " +
+                    group_id->message();
+    } else if (group_id && group_id->value().empty()) {
       mismatch_.clear();  // No store was accepted yet, so this member still waits.
-    } else if (group_id && group_id->value != std::to_string(found.id)) {
+    } else if (group_id && group_id->value() != std::to_string(found.id)) {
       mismatch_ = "state store id mismatch (found " + std::to_string(found.id) + ", expected " +
-                  base::escaped(group_id->value, "") +
+                  base::escaped(group_id->value(), "") +
                   "). This member may be connected to the wrong database. If the database is "
                   "correct, set the id column in its groups table to the expected id";
     } else {

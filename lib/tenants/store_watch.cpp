@@ -37,7 +37,7 @@ void store_watch::start(std::shared_ptr<shared_leases> leases, ownership& keys) 
     base::unique_lock lock(mutex_);
     const bool works = health_.works(base::boot_time());
     lock.unlock();
-    query.respond(works ? works_text : "");
+    query.respond(works ? works_text : "").or_throw();
   });
   thread_ =
       base::start_thread("lifering-watch", base::signal_mask::of_this_thread(), [this] { run(); });
@@ -58,7 +58,7 @@ void store_watch::run() {
     const base::time_point began = base::boot_time();
     const result<> checked = base::run_catching([this] { check(); });
     base::unique_lock lock(mutex_);
-    health_.checked(began, checked.message);
+    health_.checked(began, checked.message());
     if (!checked) rollbacks_.failed();
     may_serve_ = health_.may_serve();
     const bool abstains = health_.abstains(), must_query = health_.must_query_peers(began);
@@ -71,10 +71,10 @@ void store_watch::run() {
     bool has_more = false;
     const result<> removed = base::run_catching([&] {
       if (checked && may_serve_)
-        has_more = base::value_or_throw(states_->remove_expired(options_.store_timeout));
+        has_more = states_->remove_expired(options_.store_timeout).or_throw();
     });
     lock.lock();
-    removal_error_ = removed.message;
+    removal_error_ = removed.message();
     if (does_peer_work) health_.note_working_peer();
     const base::duration pause = health_.pause(has_more, base::boot_time() - began);
     if (stop_wakeup_.wait_for(lock, pause,
@@ -87,7 +87,7 @@ void store_watch::check() {
   const state_group if_new{monitor(cluster_).settings().cluster,
                            static_cast<std::int64_t>(base::random_seed() >> 1 | 1)};
   const state_group found =
-      base::value_or_throw(states_->open_group(options_.name, if_new, options_.store_timeout));
+      states_->open_group(options_.name, if_new, options_.store_timeout).or_throw();
   set_time(found.time);
 
   const std::uint64_t lease_rollbacks = keys_->status().store_rollbacks;
@@ -114,8 +114,7 @@ void store_watch::check() {
   const std::uint64_t reloads = reloads_;
   lock.unlock();
   const state_query query{expected.key, expected.version};
-  const auto loaded =
-      base::value_or_throw(states_->load(options_.name, {&query, 1}, options_.store_timeout));
+  const auto loaded = states_->load(options_.name, {&query, 1}, options_.store_timeout).or_throw();
   lock.lock();
   if (reloads != reloads_) return;
   const rollback_watch::finding finding = rollbacks_.probed(expected, loaded.at(0));
@@ -133,10 +132,10 @@ void store_watch::advertise(const std::string& id) {
   if (updated) advertised_id_ = id;
   // The next check tries again, but only the first failure is logged.
   const bool has_failed_before = std::exchange(has_failed_to_advertise_, !updated);
-  if (updated || has_failed_before || updated.error == errc::stopped || id.empty()) return;
+  if (updated || has_failed_before || updated.error() == errc::stopped || id.empty()) return;
   extension(cluster_).log(log_level::warning,
                           options_.name +
-                              ": failed to advertise the state store's id: " + updated.message +
+                              ": failed to advertise the state store's id: " + updated.message() +
                               ". Peers use the advertised id to verify their state store if the "
                               "lease store loses its data.");
 }
@@ -164,7 +163,8 @@ bool store_watch::has_working_peer() {
   // A query that can't be sent is treated like one that is lost.
   static_cast<void>(base::run_catching([&] {
     const auto replies = messenger(cluster_).query({topic_, "", peers}, query_timeout);
-    for (const auto& [name, text] : replies.value.responses)
+    if (!replies) return;
+    for (const auto& [name, text] : replies->responses)
       works = works || text == works_text;
   }));
   return works;

@@ -22,20 +22,17 @@ struct arguments {
 
   /// The response, if it needs no waiting.
   std::optional<result<std::string>> try_inline() const {
-    using outcome = result<std::string>;
     const auto too_large = [](const char* what, std::size_t size, std::size_t limit) {
-      return outcome{{errc::message_too_large, what + (" is too large: " + std::to_string(size)) +
-                                                   " bytes; the limit is " + std::to_string(limit)},
-                     {}};
+      return failure(errc::message_too_large, what + (" is too large: " + std::to_string(size)) +
+                                                  " bytes; the limit is " + std::to_string(limit));
     };
     if (tenants_driver::is_in_tenant_function()) {
-      return outcome{
-          {errc::would_deadlock, "cannot send a request to tenant " + base::quoted(key) +
-                                     " from inside a tenant's method, because nested requests can "
-                                     "deadlock; send the request from outside the method"},
-          {}};
+      return failure(errc::would_deadlock,
+                     "cannot send a request to tenant " + base::quoted(key) +
+                         " from inside a tenant's method, because nested requests can "
+                         "deadlock; send the request from outside the method");
     }
-    if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
+    if (key.empty()) return failure(errc::empty_key, "a tenant's key must not be empty");
     if (key.size() > max_key) return too_large("the tenant's key", key.size(), max_key);
     if (body.size() > driver.options().max_request_size)
       return too_large("the request", body.size(), driver.options().max_request_size);

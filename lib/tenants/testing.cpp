@@ -10,8 +10,8 @@
 namespace lifering::testing {
 namespace {
 
-result<> outage() {
-  return {errc::unreachable, "the in-memory state store is stopped"};
+failure outage() {
+  return failure(errc::unreachable, "the in-memory state store is stopped");
 }
 
 }  // namespace
@@ -49,17 +49,17 @@ result<state_group> memory_state_store::open_group(const std::string& group,
                                                    const state_group& if_new,
                                                    std::chrono::milliseconds) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {outage(), {}};
+  if (!is_up_) return outage();
   state_group found = contents_.groups.emplace(group, if_new).first->second;
   found.time = now();
-  return {{}, found};
+  return found;
 }
 
 result<std::vector<state_record>> memory_state_store::load(const std::string& group,
                                                            std::span<const state_query> queries,
                                                            std::chrono::milliseconds) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {outage(), {}};
+  if (!is_up_) return outage();
   std::vector<state_record> records;
   for (const state_query& each : queries) {
     state_record& record = records.emplace_back(state_record{.time = now()});
@@ -72,14 +72,14 @@ result<std::vector<state_record>> memory_state_store::load(const std::string& gr
       if (data.responses.contains(name)) record.responses.push_back(data.responses.at(name));
     }
   }
-  return {{}, records};
+  return records;
 }
 
 result<std::vector<bool>> memory_state_store::save(const std::string& group,
                                                    std::span<const state_write> writes,
                                                    std::chrono::milliseconds) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {outage(), {}};
+  if (!is_up_) return outage();
   std::vector<bool> made;
   for (const state_write& each : writes) {
     tenant_data& data = contents_.tenants[{group, std::string(each.key)}];
@@ -99,12 +99,12 @@ result<std::vector<bool>> memory_state_store::save(const std::string& group,
     for (const stored_response& added : each.responses)
       data.responses.emplace(added.name, added);
   }
-  return {{}, made};
+  return made;
 }
 
 result<bool> memory_state_store::remove_expired(std::chrono::milliseconds) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {outage(), {}};
+  if (!is_up_) return outage();
   const store_time time = now();
   for (auto& [name, data] : contents_.tenants) {
     std::erase_if(data.responses, [&](const auto& each) { return each.second.expires <= time; });
@@ -113,7 +113,7 @@ result<bool> memory_state_store::remove_expired(std::chrono::milliseconds) {
   std::erase_if(contents_.tenants, [](const auto& each) {
     return each.second.version == 0 && each.second.responses.empty();
   });
-  return {{}, false};
+  return false;
 }
 
 namespace {
@@ -330,7 +330,7 @@ std::vector<std::string> check_state_store(
       if (!holds(checked_client{connect(), group}, checked_client{connect(), group}))
         faults.push_back(rule);
     });
-    if (!ran) faults.push_back(rule + ", but a store request failed: " + ran.message);
+    if (!ran) faults.push_back(rule + ", but a store request failed: " + ran.message());
   };
   check_records(check);
   check_responses(check);

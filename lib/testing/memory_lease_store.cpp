@@ -25,10 +25,10 @@ struct memory_lease_store::connection {
   result<Value> with_group(const std::string& name, auto work) {
     for (const connection* each = this; each != nullptr; each = each->parent.get()) {
       if (each->is_stopped)
-        return {{errc::unreachable, "the in-memory lease store is stopped"}, {}};
+        return failure(errc::unreachable, "the in-memory lease store is stopped");
     }
     const base::unique_lock lock(all->mutex);
-    return {{}, work(all->groups[name], std::to_string(++all->last_version))};
+    return work(all->groups[name], std::to_string(++all->last_version));
   }
 
   std::shared_ptr<records> all = std::make_shared<records>();

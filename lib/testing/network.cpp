@@ -186,10 +186,11 @@ class memory_transport final : public transport {
     // Port 0 gets the ephemeral ports from 49152 (0xc000) on in turn, as in an operating system.
     if (address_.port == 0) address_.port = std::uint16_t(0xc000 | network_->ports_used++);
     auto& host = network_->hosts[address_];
-    if (host.listener) return {{errc::address_in_use, address_.to_string() + " is already in use"}};
+    if (host.listener)
+      return failure(errc::address_in_use, address_.to_string() + " is already in use");
     host.listener = listener_ = std::move(receiver);
     host.member = member_;
-    return {{}, address_};
+    return address_;
   }
 
   std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) override {

@@ -82,11 +82,11 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
   cluster first(member_options("a"));
   cluster second(member_options("b"));
   auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
-  CHECK(joined.get().or_throw() == 1);
+  CHECK(joined.get());
   CHECK(lifering::async_await_agreement(second, patience, asio::use_future).get());
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
-  CHECK(sent.get().error == errc::not_listening);
+  CHECK(sent.get().error() == errc::not_listening);
   auto queried = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);
   CHECK(queried.get().or_throw().declined == lifering::member_names{"a"});
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
@@ -95,12 +95,13 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
 TEST_CASE("async_join() returns usage errors and network errors in its result instead of throwing",
           "[async]") {
   cluster member(member_options("a"));
-  CHECK(lifering::async_join(member, {}, asio::use_future).get().error == errc::not_started);
+  CHECK(lifering::async_join(member, {}, asio::use_future).get().error() == errc::not_started);
   member.start();
-  CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error == errc::invalid_seed);
+  CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error() ==
+        errc::invalid_seed);
   const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
-  CHECK(joined.error == errc::no_seed_responded);
-  CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
+  CHECK(joined.error() == errc::no_seed_responded);
+  CHECK_THAT(joined.message(), Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
 }
 
 TEST_CASE("a callback may be move-only, and runs on its associated executor", "[async]") {
@@ -109,15 +110,14 @@ TEST_CASE("a callback may be move-only, and runs on its associated executor", "[
   member.start();
   auto move_only = std::make_unique<int>(7);
   bool called = false;
-  lifering::async_join(member, {},
-                       asio::bind_executor(loop, [&, move_only = std::move(move_only)](
-                                                     lifering::result<std::size_t> joined) {
-                         CHECK(joined);
-                         CHECK(joined.value == 0);
-                         CHECK(*move_only == 7);
-                         CHECK(loop.get_executor().running_in_this_thread());
-                         called = true;
-                       }));
+  lifering::async_join(
+      member, {},
+      asio::bind_executor(loop, [&, move_only = std::move(move_only)](lifering::result<> joined) {
+        CHECK(joined);
+        CHECK(*move_only == 7);
+        CHECK(loop.get_executor().running_in_this_thread());
+        called = true;
+      }));
   loop.run();  // The operation counts as work of its executor.
   CHECK(called);
 }
@@ -146,7 +146,7 @@ TEST_CASE("a call that is pending when the cluster is destroyed completes as can
     cluster member(member_options("a"));
     lifering::async_join(member.start(), seed.text(), patience,
                          asio::bind_executor(loop, [&](const lifering::result<>& joined) {
-                           result = joined.error;
+                           result = joined.error();
                          }));
   }
   loop.run();
@@ -162,7 +162,7 @@ TEST_CASE(
   std::promise<std::string> value;
   auto found = value.get_future();
   lifering::async_get(cache.values, key,
-                      [value = std::move(value)](auto got) mutable { value.set_value(got.value); });
+                      [value = std::move(value)](auto got) mutable { value.set_value(*got); });
   CHECK(found.get() == "value");
 
   asio::io_context loop;
@@ -229,7 +229,7 @@ TEST_CASE("any cancellation type cancels a read, but only terminal cancellation 
   const auto token = [&](std::size_t i) {
     return asio::bind_cancellation_slot(
         signals.at(i).slot(), asio::bind_executor(loop, [&, i](const lifering::result<>& ended) {
-          errors.at(i) = ended.error;
+          errors.at(i) = ended.error();
         }));
   };
   lifering::async_get(cache.values, "read", token(0));
@@ -252,7 +252,7 @@ TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]")
       member, seed.text(), patience,
       asio::bind_cancellation_slot(signal.slot(),
                                    asio::bind_executor(loop, [&](const lifering::result<>& joined) {
-                                     result = joined.error;
+                                     result = joined.error();
                                    })));
   const auto begin = std::chrono::steady_clock::now();
   signal.emit(asio::cancellation_type::terminal);
@@ -276,7 +276,7 @@ TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
       [&]() -> asio::awaitable<void> {
         const auto seeds =
             co_await lifering::async_join(second, seeds_of(first), asio::use_awaitable);
-        CHECK(seeds.or_throw() == 1);
+        CHECK(seeds);
         CHECK(second.members().size() == 2);
         const auto left = co_await lifering::async_leave(second, asio::use_awaitable);
         acknowledged = left.or_throw().acknowledged;
@@ -297,12 +297,12 @@ TEST_CASE("the default token is deferred, and works in a parallel group", "[asyn
                                           timer.async_wait(asio::deferred))
       .async_wait(
           asio::experimental::wait_for_one(),
-          asio::bind_executor(loop, [&](auto, const auto& got, auto) { error = got.error; }));
+          asio::bind_executor(loop, [&](auto, const auto& got, auto) { error = got.error(); }));
   loop.run();
   CHECK(error == errc::canceled);
 
   const auto get = [&]() -> asio::awaitable<void> {
-    error = (co_await lifering::async_get(cache.values, "key", 0ms)).error;
+    error = (co_await lifering::async_get(cache.values, "key", 0ms)).error();
   };
   asio::co_spawn(loop, get, asio::detached);
   loop.restart();
@@ -316,7 +316,7 @@ TEST_CASE("the cancel_after() token cancels an operation that takes too long", "
   slow_cache cache;
   asio::io_context loop;
   std::error_code error;
-  const auto note = [&](const lifering::result<>& got) { error = got.error; };
+  const auto note = [&](const lifering::result<>& got) { error = got.error(); };
   lifering::async_get(cache.values, "key",
                       asio::cancel_after(1ms, asio::bind_executor(loop, note)));
   loop.run();

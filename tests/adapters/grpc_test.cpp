@@ -785,7 +785,7 @@ TEST_CASE("a process that has lost its name forwards no calls by its outdated ri
   REQUIRE(eventually([&] { return all.a.cluster.ring().size() == 3; }));
   all.network.heal();
   REQUIRE(eventually([&] {
-    return lifering::monitor(all.b.cluster).connectivity() == lifering::connectivity::refused;
+    return lifering::monitor(all.b.cluster).connectivity() == lifering::connectivity::rejected;
   }));
   const reply got = all.b.call("Write", key);
   CHECK_THAT(got.status.error_message(), ContainsSubstring("rejected by the cluster"));

@@ -23,8 +23,8 @@ using namespace std::chrono_literals;
 /// Responds to every request with the name of the member that holds it.
 struct located_tenant final : lifering::tenant {
   explicit located_tenant(std::string member) : holder(std::move(member)) {}
-  lifering::result<std::string> change(std::string_view) override { return {{}, holder}; }
-  lifering::result<std::string> read(std::string_view) const override { return {{}, holder}; }
+  lifering::result<std::string> change(std::string_view) override { return holder; }
+  lifering::result<std::string> read(std::string_view) const override { return holder; }
   std::string encode() const override { return "state"; }
 
   std::string holder;

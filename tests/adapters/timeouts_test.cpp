@@ -78,8 +78,8 @@ using timed_calls = std::map<std::string, std::function<bool(milliseconds)>>;
 
 timed_calls calls_of(stalled_service& s) {
   const auto ok = [](const result<>& outcome) {
-    if (outcome.error == std::errc::invalid_argument) outcome.or_throw();
-    return !outcome.error;
+    if (outcome.error() == std::errc::invalid_argument) outcome.or_throw();
+    return !outcome.error();
   };
   return {{"await_agreement", [&s, ok](auto t) { return ok(s.a.await_agreement(t)); }},
           {"wait_for", [&s](auto t) { return monitor(s.a).wait_for(3, t); }},
@@ -109,10 +109,10 @@ TEST_CASE("a call with an expired timeout fails without waiting") {
     CHECK_NOTHROW(service.events.more(timeout));
     CHECK(routing(service.a).unpin("other key", timeout));  // This needs no peer.
     const result<> balanced = service.node->wait_balanced(timeout);
-    CHECK((balanced || balanced.error == std::errc::timed_out));
-    CHECK(service.b.join({"10.9.9.9"}, timeout).error == std::errc::timed_out);
+    CHECK((balanced || balanced.error() == std::errc::timed_out));
+    CHECK(service.b.join({"10.9.9.9"}, timeout).error() == std::errc::timed_out);
   }
-  CHECK(service.b.leave(milliseconds::min()).error == std::errc::timed_out);
+  CHECK(service.b.leave(milliseconds::min()).error() == std::errc::timed_out);
   service.recover();
 }
 
@@ -121,7 +121,7 @@ TEST_CASE("a call with an unlimited timeout waits until it succeeds") {
   stalled_service service;
   timed_calls calls = calls_of(service);
   calls["cache_node::wait_balanced"] = [&](auto t) {
-    return !service.node->wait_balanced(t).error;
+    return !service.node->wait_balanced(t).error();
   };
   std::map<std::string, std::future<bool>> running;
   for (const auto& [name, call] : calls)
@@ -157,8 +157,8 @@ TEST_CASE("a lease store accepts an unlimited timeout") {
   const auto write_all = [&](const std::string& prefix) {
     bool is_ok = true;
     for (int i = 0; i < 20; ++i)
-      is_ok &=
-          !store->write("group", {prefix + std::to_string(i), "", "x"}, milliseconds::max()).error;
+      is_ok &= !store->write("group", {prefix + std::to_string(i), "", "x"}, milliseconds::max())
+                    .error();
     return is_ok;
   };
   auto other = std::async(std::launch::async, write_all, "a");

@@ -52,7 +52,7 @@ struct two_members {
   /// Sends an operator's command from b, and returns the response.
   std::string send_command(const char* command, const char* receiver) {
     auto replies = messenger(b).query({"lifering.balancer.operator", command, {receiver}}, 120s);
-    return replies.value.responses.emplace(receiver, "no response").first->second;
+    return replies->responses.emplace(receiver, "no response").first->second;
   }
 
   lifering_test::log_recorder log;
@@ -113,7 +113,8 @@ TEST_CASE(
   const auto replies_with = [&](auto is_expected) {
     return testing::eventually([&] {
       load_balancer.count("acme", 1000);  // eventually() repeats this every few milliseconds.
-      const auto replies = messenger(member).query({std::string(balancer_detail::topic)}).value;
+      const auto replies =
+          messenger(member).query({std::string(balancer_detail::topic)}).value_or({});
       return !replies.responses.empty() &&
              is_expected(balancer_detail::decode_reply(replies.responses.at("a")).value());
     });
@@ -279,8 +280,9 @@ TEST_CASE_METHOD(two_members, "with ownership, a key that the balancer moves get
       [&] {
         int moved = 0;
         for (const std::string& tenant : tenants) {
-          if (keys_of_a.enter(tenant).value.guard) balancer_a.count(tenant, 1000);
-          if (!keys_of_b.enter(tenant).value.guard) continue;
+          if (const auto entered = keys_of_a.enter(tenant); entered && entered->guard)
+            balancer_a.count(tenant, 1000);
+          if (const auto entered = keys_of_b.enter(tenant); !entered || !entered->guard) continue;
           balancer_b.count(tenant, 1000);
           ++moved;
         }

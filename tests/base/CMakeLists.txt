@@ -10,6 +10,7 @@ lifering_test(base
     intrusive_ptr_test.cpp
     limited_log_test.cpp
     replace_file_test.cpp
+    result_test.cpp
     rng_test.cpp
     scratch_test.cpp
     slot_index_test.cpp

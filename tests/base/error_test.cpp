@@ -97,9 +97,9 @@ TEST_CASE("to_string() names every enumerator, and returns unknown for a value o
   };
   CHECK(names(member_state::left) == "alive suspect failed left unknown ");
   CHECK(names(member_phase::draining) == "serving joining draining unknown ");
-  CHECK(names(connectivity::isolated) == "alone joined refused isolated unknown ");
+  CHECK(names(connectivity::isolated) == "alone joined rejected isolated unknown ");
   CHECK(names(message_kind::broadcast) == "direct reliable broadcast unknown ");
   CHECK(names(log_level::off) == "debug info warning error off unknown ");
   CHECK(names(event_kind::declared_failed) ==
-        "joined updated suspected recovered failed left isolated evicted unknown ");
+        "joined updated suspected recovered failed left isolated declared_failed unknown ");
 }

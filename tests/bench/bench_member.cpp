@@ -86,7 +86,7 @@ class simulated_peers final : public transport {
 
   result<endpoint> open(const endpoint&, std::shared_ptr<listener> receiver) override {
     member_ = std::move(receiver);
-    return {{}, address_of(0xfffffe)};
+    return address_of(0xfffffe);
   }
   std::error_code send(const endpoint& to, std::span<const std::uint8_t> what) override {
     const std::lock_guard lock(mutex_);
@@ -325,7 +325,7 @@ int main(int argc, char** argv) {
     } else if (step == "leave") {
       const auto start = steady::now();
       const auto left = during([&] { return member.leave(); }, roll);
-      std::printf("leave: %.2f s %s\n", seconds_since(start), left.message.c_str());
+      std::printf("leave: %.2f s %s\n", seconds_since(start), left.message().c_str());
     } else if (step == "status") {
       others->prepare_health_response(member.members());
       const control::handler routes(member);

@@ -35,9 +35,9 @@ struct counter final : lifering::tenant {
     const auto end = thread_cpu_time() + 1us * std::stol(std::string(cpu_us));
     while (thread_cpu_time() < end) {
     }
-    return {{}, std::to_string(++count)};
+    return std::to_string(++count);
   }
-  lifering::result<std::string> read(std::string_view) const override { return {{}, encode()}; }
+  lifering::result<std::string> read(std::string_view) const override { return encode(); }
   std::string encode() const override { return std::to_string(count); }
   long count;
 };
@@ -63,7 +63,7 @@ void send(lifering::tenants& counters, const load& wanted) {
     counters.change(std::to_string(random() % wanted.tenants), wanted.cpu_us,
                     {.timeout = 1ms * wanted.timeout_ms},
                     [&each, start, pending](const lifering::result<std::string>& got) {
-                      each = {got.error, each.began, clock_type::now() - start};
+                      each = {got.error(), each.began, clock_type::now() - start};
                       pending->count_down();
                     });
   }

@@ -16,7 +16,6 @@
 #include <lifering/tenants.hpp>
 #include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
-#include <ranges>
 #include <thread>
 
 namespace {
@@ -32,7 +31,7 @@ struct probe final : tenant {
     ++changes;
     return read(request);
   }
-  result<std::string> read(std::string_view) const override { return {{}, holder}; }
+  result<std::string> read(std::string_view) const override { return holder; }
   std::string encode() const override { return std::to_string(changes); }
 
   std::string holder;
@@ -83,7 +82,7 @@ struct deployment {
       const ownership_status held = each.probes->status().ownership;
       return held.balanced && held.members == count && held.shards > 0;
     };
-    while (!std::ranges::all_of(std::views::take(members, static_cast<int>(count)), is_balanced))
+    while (!std::all_of(members.begin(), members.begin() + static_cast<int>(count), is_balanced))
       std::this_thread::sleep_for(5ms);
   }
 

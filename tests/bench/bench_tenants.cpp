@@ -35,10 +35,10 @@ struct counter final : lifering::tenant {
   explicit counter(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
   lifering::result<std::string> change(std::string_view kind) override {
     ++count;
-    return {{}, kind == "keyed" ? random_digits(300) : encode()};
+    return kind == "keyed" ? random_digits(300) : encode();
   }
   lifering::result<std::string> read(std::string_view what) const override {
-    return {{}, what == "holder" ? own_name : encode()};
+    return what == "holder" ? own_name : encode();
   }
   std::string encode() const override { return std::to_string(count); }
   long count;
@@ -54,7 +54,7 @@ double rate_of(lifering::tenants& counters, const std::string& kind, unsigned ke
     if (std::chrono::steady_clock::now() > began + std::chrono::seconds(seconds))
       return std::shared_ptr(ended)->count_down();
     const auto done = [&](const lifering::result<std::string>& response) {
-      response ? void(++responses) : void(std::cerr << response.message << '\n');
+      response ? void(++responses) : void(std::cerr << response.message() << '\n');
       send_request();
     };
     const std::string key = 't' + std::to_string(chance()() % keys);

@@ -19,11 +19,11 @@ TEST_CASE(
   cache values(node, "values", load, {.near_time = 1min, .load_timeout = 1min});
   CHECK(values.get("key").or_throw() == "key");
   CHECK(values.get("key", 0ms));  // For the near time.
-  CHECK(node.wait_balanced(1min).error == errc::stopped);
+  CHECK(node.wait_balanced(1min).error() == errc::stopped);
   const auto failed = node.stats().failed;
-  CHECK(values.remove("key").error == errc::stopped);
+  CHECK(values.remove("key").error() == errc::stopped);
   CHECK(node.stats().failed == failed + 1);
-  CHECK(values.clear().error == errc::stopped);
+  CHECK(values.clear().error() == errc::stopped);
   CHECK(values.get("unkept"));
   CHECK(!values.get("unkept", 0ms));
 }
@@ -107,11 +107,11 @@ TEST_CASE(
   CHECK(a.values->get("key").or_throw() == "2");
   a.values->set("key", "given").or_throw();
   const auto many = b.values->get_many({"key", "absent", "broken"});
-  CHECK(many.at(0).value == "given");
-  CHECK(many.at(1).error == errc::not_found);
-  CHECK(many.at(2).message == "the database is down");
+  CHECK(many.at(0).value() == "given");
+  CHECK(many.at(1).error() == errc::not_found);
+  CHECK(many.at(2).message() == "the database is down");
 
-  CHECK(b.values->get("later", 0ms).error == errc::timed_out);
+  CHECK(b.values->get("later", 0ms).error() == errc::timed_out);
   REQUIRE(testing::eventually([&] { return loads == 3; }, 1min));  // The load has begun anyway.
   CHECK(b.values->get("later").or_throw() == "3");
 
@@ -135,7 +135,7 @@ TEST_CASE(
   b.values.reset();
   b.node.reset();
   // It learns that its peer has gone, and doesn't wait for `request_timeout`.
-  CHECK(testing::eventually([&] { return a.values->remove("key").error == errc::unreachable; }));
+  CHECK(testing::eventually([&] { return a.values->remove("key").error() == errc::unreachable; }));
   CHECK(a.values->get("key"));
 }
 
@@ -147,21 +147,21 @@ TEST_CASE("an invalid key or value causes an error, and a get with a timeout of 
   const std::string longest(65535 - 1 - std::string("values").size(), 'k');
   for (const std::string& key : {std::string(), longest + 'k'}) {
     const errc error = key.empty() ? errc::empty_key : errc::message_too_large;
-    CHECK(values.get(key).error == error);
-    CHECK(values.set(key, "value").error == error);
-    CHECK(values.remove(key).error == error);
+    CHECK(values.get(key).error() == error);
+    CHECK(values.set(key, "value").error() == error);
+    CHECK(values.remove(key).error() == error);
     CHECK(!values.owner(key));
     const auto both = values.get_many({key, longest});
-    CHECK(both.at(0).error == error);
+    CHECK(both.at(0).error() == error);
     CHECK(both.at(1).or_throw() == "1");
   }
-  CHECK(values.get(longest + 'k').message ==
+  CHECK(values.get(longest + 'k').message() ==
         "key is too long: 65529 bytes, but the limit is 65528");
   const std::string largest((16 << 20) - (8 << 10), 'v');
   CHECK(values.set("large", largest));
-  CHECK(values.set(longest, largest + 'v').error == errc::message_too_large);
+  CHECK(values.set(longest, largest + 'v').error() == errc::message_too_large);
   CHECK(values.get(longest, 0ms).or_throw() == "1");
-  CHECK(values.get("missing", 0ms).error == errc::timed_out);
+  CHECK(values.get("missing", 0ms).error() == errc::timed_out);
   CHECK(values.stats().misses == 1);
   values.set("brief", {"given", 0ms}).or_throw();
   CHECK(values.get("brief", cache::milliseconds::max()).or_throw() != "given");

@@ -123,12 +123,12 @@ TEST_CASE("a canceled get stops counting towards max_requests, and its load cont
   for (int i = 0; i < 100; ++i) {
     awaited<result<std::string>> one;
     const pending_call first = values.get("slow", one.callback());
-    CHECK(values.get("slow").error == errc::busy);
+    CHECK(values.get("slow").error() == errc::busy);
     first.cancel();
     awaited<cache::results> many;
     values.get_many({"", "slow"}, many.callback()).cancel();  // The empty key fails immediately.
-    CHECK(one.future.get().error == errc::canceled);
-    CHECK(many.future.get().at(1).error == errc::canceled);
+    CHECK(one.future.get().error() == errc::canceled);
+    CHECK(many.future.get().at(1).error() == errc::canceled);
   }
   CHECK(testing::eventually([&] { return values.stats().misses == 300; }));  // None still waits.
   a.release();
@@ -148,7 +148,7 @@ TEST_CASE("blocked loaders delay no other callback, even while the cache is bein
   CHECK(quick.future.get());
 
   auto destroyed = std::async(std::launch::async, [&] { a.values.reset(); });
-  CHECK(slow.future.get().error == errc::stopped);
+  CHECK(slow.future.get().error() == errc::stopped);
   a.release();
 }
 

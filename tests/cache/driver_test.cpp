@@ -170,13 +170,13 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
     if (load.key() != "dropped") load.finish("only the first call counts");
   };
   cache values(*a.node, "failing", async_loader{start}, {.load_timeout = 1min});
-  CHECK(values.get("thrown").error == denied);
-  CHECK(values.get("number").error == std::errc::io_error);
-  CHECK(values.get("failed").message == denied.message());
-  CHECK(values.get("large").error == std::errc::value_too_large);
-  CHECK(values.get("dropped").error == errc::canceled);
-  CHECK(values.get("plain").error == std::errc::io_error);
-  CHECK(values.get("plain").message == "no such user");
+  CHECK(values.get("thrown").error() == denied);
+  CHECK(values.get("number").error() == std::errc::io_error);
+  CHECK(values.get("failed").message() == denied.message());
+  CHECK(values.get("large").error() == std::errc::value_too_large);
+  CHECK(values.get("dropped").error() == errc::canceled);
+  CHECK(values.get("plain").error() == std::errc::io_error);
+  CHECK(values.get("plain").message() == "no such user");
   CHECK(values.stats().load_failures == 7);  // No error is cached.
 }
 
@@ -228,7 +228,7 @@ TEST_CASE("a get stops counting towards max_requests after a timeout, an error o
     return std::ranges::all_of(four, [](const auto& each) { return bool(each); });
   }));
   const auto misses = values.stats().misses;
-  CHECK(values.get_many({"e", "e", "e", "e", "e"}).back().error == errc::busy);
+  CHECK(values.get_many({"e", "e", "e", "e", "e"}).back().error() == errc::busy);
   CHECK(values.stats().misses == misses + 5);
 }
 
@@ -308,7 +308,7 @@ TEST_CASE(
   const auto began = std::chrono::steady_clock::now();
   ending.remove("key", [&](const result<>& ended) {
     if (std::chrono::steady_clock::now() < began + 300ms)  // Unless the machine stalls.
-      errors = {ended.error, ending.get("other").error, ending.remove("other").error};
+      errors = {ended.error(), ending.get("other").error(), ending.remove("other").error()};
     slow(ended);
   });
   a.values.reset();

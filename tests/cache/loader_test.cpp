@@ -152,8 +152,8 @@ TEST_CASE("when a get times out, its load continues for the other callers") {
   cache_world world(1, held.loader());
   auto waiting = async_get(world[0], "key", asio::use_future);
   held.await(0);
-  CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
-  CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
+  CHECK(world[0].get("key", milliseconds{1}).error() == lifering::errc::timed_out);
+  CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error() == lifering::errc::timed_out);
   held.await(0).finish("value");
   held.await(0).fail("only the first call counts");
   CHECK(waiting.get().or_throw() == "value");
@@ -190,7 +190,7 @@ TEST_CASE("a load that hangs is abandoned, and its thread is replaced") {
     return "value";
   };
   cache_world world(1, load, {.load_timeout = milliseconds{100}, .loaders = 1});
-  CHECK(holds_eventually([&] { return world[0].get("key", long_wait).value == "value"; }));
+  CHECK(holds_eventually([&] { return world[0].get("key", long_wait).value_or("") == "value"; }));
   CHECK(world[0].stats().load_failures >= 1);
   released.count_down();
 }
@@ -206,7 +206,7 @@ TEST_CASE(
   held.await(0);
   auto crowd = async_get_many(world[1], {"k", "k", "k", "k"}, 60 * long_wait, asio::use_future);
   held.await(1).finish("value");
-  CHECK(crowd.get().at(3).value == "value");
+  CHECK(crowd.get().at(3).value() == "value");
 }
 
 TEST_CASE("another member takes over a load when the loading member fails") {
@@ -240,10 +240,10 @@ TEST_CASE("get_many() passes all missing keys to the batch loader in one call") 
   const auto values = world[0].get_many(keys);
   for (std::size_t i = 0; i < 50; ++i)
     CHECK(values.at(i).or_throw() == "value " + keys[i]);
-  CHECK(values.at(50).error == lifering::errc::canceled);
+  CHECK(values.at(50).error() == lifering::errc::canceled);
   CHECK(calls == 1);
   CHECK(loaded == 40);
-  CHECK(async_get_many(world[1], {"7", "8"}, asio::use_future).get().at(1).value == "value 8");
+  CHECK(async_get_many(world[1], {"7", "8"}, asio::use_future).get().at(1).value() == "value 8");
   CHECK(world[1].get_many({}).empty());
   CHECK(calls == 1);
 }
@@ -258,18 +258,18 @@ TEST_CASE("a loader can set each key's expiry, and can report that a key is not 
     return {number, milliseconds{key == "brief" ? 1 : 0}};
   };
   cache_world world(2, load);
-  CHECK(world[0].get("lasting").value == "1");
+  CHECK(world[0].get("lasting").value() == "1");
   for (const std::size_t index : {0U, 1U, 0U, 1U})
-    CHECK(world[index].get("absent").error == lifering::errc::not_found);
-  CHECK(world[0].get("unkept").value == "3");
-  CHECK(world[0].get("unkept").value == "4");
+    CHECK(world[index].get("absent").error() == lifering::errc::not_found);
+  CHECK(world[0].get("unkept").value() == "3");
+  CHECK(world[0].get("unkept").value() == "4");
   CHECK(world.metric("cache_hits") == 3);
   CHECK(world.metric("cache_misses") == 4);
   CHECK(world.metric("cache_loads") == 4);
   auto& owner = world[std::stoul(world[0].owner("brief").value())];
-  CHECK(holds_eventually([&] { return owner.get("brief").value == "6"; }));
-  CHECK(world[1].get("lasting").value == "1");
-  CHECK(world[0].get("huge").error == std::errc::value_too_large);
+  CHECK(holds_eventually([&] { return owner.get("brief").value_or("") == "6"; }));
+  CHECK(world[1].get("lasting").value() == "1");
+  CHECK(world[0].get("huge").error() == std::errc::value_too_large);
 }
 
 TEST_CASE("set() replaces near cache entries, and is not overwritten by a load in progress") {
@@ -281,9 +281,9 @@ TEST_CASE("set() replaces near cache entries, and is not overwritten by a load i
   world[0].set(key, "new").or_throw();
   load.finish("old");
   CHECK(loading.get().or_throw() == "old");
-  CHECK(world[1].get(key).value == "new");
+  CHECK(world[1].get(key).value() == "new");
   async_set(world[0], key, std::nullopt, asio::use_future).get().or_throw();
-  CHECK(world[1].get(key).error == lifering::errc::not_found);
+  CHECK(world[1].get(key).error() == lifering::errc::not_found);
 }
 
 TEST_CASE(
@@ -329,8 +329,8 @@ TEST_CASE(
   cache_world world(1, [](const std::string& key) { return key; });
   detail::node_driver& node = world.node(0);
   world.members[0].member.stop();
-  REQUIRE(
-      holds_eventually([&] { return read_key(node, "key", {}).error == lifering::errc::stopped; }));
+  REQUIRE(holds_eventually(
+      [&] { return read_key(node, "key", {}).error() == lifering::errc::stopped; }));
   asio::post(node.io(), asio::use_future).get();
 
   bool has_run = false;
@@ -363,7 +363,7 @@ TEST_CASE(
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
   const auto mentions_the_setting = Catch::Matchers::ContainsSubstring(
       "segment_bits mismatch: the peer has 5, but this node has 6");
-  CHECK_THAT(cache.remove("key").message, mentions_the_setting);
+  CHECK_THAT(cache.remove("key").message(), mentions_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
   const auto report = [&] { return lifering::extension(odd.member).component_reports()["cache"]; };
@@ -387,10 +387,10 @@ TEST_CASE(
     held.await(0);
     auto waiting = world.begin_to_wait(1, key);
     world.members[0].cache.reset();
-    CHECK(loading.get().error == lifering::errc::stopped);
+    CHECK(loading.get().error() == lifering::errc::stopped);
     held.await(1);
     world.members[1].cache.reset();
-    CHECK(waiting.get().error == lifering::errc::stopped);
+    CHECK(waiting.get().error() == lifering::errc::stopped);
   }
   held.await(0).finish("late");
 }
@@ -402,9 +402,9 @@ TEST_CASE("a cache can be destroyed while its loader calls get() for other keys"
   const auto load = [&](const std::string& key) {
     if (key != "outer") return key;
     began.count_down();
-    for (int i = 0; own->get(std::to_string(i)).error != lifering::errc::stopped;)
+    for (int i = 0; own->get(std::to_string(i)).error() != lifering::errc::stopped;)
       ++i;
-    last_error = own->get("another").error;
+    last_error = own->get("another").error();
     return key;
   };
   cache_world world(1, load);
@@ -461,10 +461,10 @@ TEST_CASE("lock-free hits stop when the lease expires") {
       settings);
   const std::string key = world.key_of(2);
   REQUIRE(holds_eventually(
-      [&] { return world[0].set(key, "old") && world[2].get(key).value == "old"; }));
+      [&] { return world[0].set(key, "old") && world[2].get(key).value_or("") == "old"; }));
   world.network.partition({"2"});
   REQUIRE(holds_eventually([&] { return !!world[0].set(key, "new"); }));
-  CHECK(world[2].get(key).value != "old");
+  CHECK(world[2].get(key).value_or("") != "old");
   world.network.heal();
   CHECK(
       holds_eventually([&] { return world.log.contains("continued serving without this node"); }));

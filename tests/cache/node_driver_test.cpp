@@ -125,14 +125,14 @@ TEST_CASE("a node rejects requests beyond max_requests, and counts each key that
   auto write = begin_write(a.node, "key");
   auto reads = begin_reads(a.node, {{"x", ""}, {"y", "throw"}, {"z", ""}});
   const auto rejected = begin_write(a.node, "key").get();
-  CHECK(rejected.error == errc::busy);
-  CHECK(rejected.message == "too many pending requests; retry later");
-  CHECK(begin_reads(a.node, {{"x", ""}, {"y", ""}}).get().at(1).error == errc::busy);
+  CHECK(rejected.error() == errc::busy);
+  CHECK(rejected.message() == "too many pending requests; retry later");
+  CHECK(begin_reads(a.node, {{"x", ""}, {"y", ""}}).get().at(1).error() == errc::busy);
   CHECK(begin_reads(a.node, {}).get().empty());
   CHECK(a.node.stats().failed == 3);
   frozen.set_value();
   CHECK(write.get());
-  CHECK(reads.get().at(1).error == std::errc::io_error);
+  CHECK(reads.get().at(1).error() == std::errc::io_error);
   CHECK(a.node.stats().failed == 4);
   CHECK(!write_key(a.node, "key", "throw"));
   CHECK(std::ranges::count_if(extension(a.member).component_metrics(), [](const metric& each) {
@@ -190,19 +190,19 @@ TEST_CASE(
   CHECK(b.report()->summary == "0 shards moving");
   write_key(a.node, key, "value").or_throw();
   const auto frozen = freeze(b.node);
-  CHECK(write_key(a.node, key, "late", 10ms).message ==
+  CHECK(write_key(a.node, key, "late", 10ms).message() ==
         "timed out waiting for a response; the request may still be executed");
 
   a.member.drain();
   const result<> waited = a.node.wait_balanced(10ms);
-  CHECK(waited.error == errc::timed_out);
-  CHECK(waited.message.starts_with("timed out waiting for the cache to rebalance"));
+  CHECK(waited.error() == errc::timed_out);
+  CHECK(waited.message().starts_with("timed out waiting for the cache to rebalance"));
   CHECK(eventually([&] { return a.report() && !a.report()->settled_in; }));
 
   auto balanced = begin_call([&](reply done) { a.node.when_balanced(long_wait, done); });
   auto write = begin_write(a.node, key);
-  CHECK(a.node.leave(10ms).error == errc::timed_out);
-  CHECK(balanced.get().error == errc::stopped);
+  CHECK(a.node.leave(10ms).error() == errc::timed_out);
+  CHECK(balanced.get().error() == errc::stopped);
   CHECK(!write.get());
 }
 
@@ -215,22 +215,22 @@ TEST_CASE(
   member_with_node& b = nodes.add("b", long_timeouts(), source);
   a.member.leave(long_wait).or_throw();
   CHECK(a.node.own_id() == 0);
-  CHECK(begin_reads(a.node, {{"key", ""}}).get().at(0).error == errc::stopped);
+  CHECK(begin_reads(a.node, {{"key", ""}}).get().at(0).error() == errc::stopped);
   const auto load_lock = [&](reply done) {
     a.node.submit({.kind = operation::fill, .key = "key"}, std::move(done));
   };
-  CHECK(begin_call(load_lock).get().error == errc::stopped);
+  CHECK(begin_call(load_lock).get().error() == errc::stopped);
   CHECK(bool(write_key(a.node, "key", "value")) == (source == entry_source::loader));
   if (source == entry_source::clients) return;
 
   const auto frozen = freeze(b.node);
   const auto began = clock_now();
-  CHECK(write_key(a.node, "key", "late", 200ms).error == errc::timed_out);
+  CHECK(write_key(a.node, "key", "late", 200ms).error() == errc::timed_out);
   CHECK(clock_now() - began >= 200ms);
   auto write = begin_write(a.node, "key");
   a.node.stop();
-  CHECK(write.get().error == errc::timed_out);
-  CHECK(write_key(a.node, "key", "").error == errc::stopped);
+  CHECK(write.get().error() == errc::timed_out);
+  CHECK(write_key(a.node, "key", "").error() == errc::stopped);
 }
 
 TEST_CASE("a node owns the shards that its member claims") {
@@ -294,8 +294,8 @@ TEST_CASE("repeated hits on owned and near cache entries take no lock, until the
   std::string key;
   REQUIRE(eventually([&] { return of_a.owner(key += 'k') == "a"; }));
   const auto hits_without_lock = [&](cache& values) {
-    result<std::string> found;
-    return cache_driver::of(values).try_hit(key, found) && found.value == key;
+    result<std::string> found = std::string();
+    return cache_driver::of(values).try_hit(key, found) && *found == key;
   };
   for (cache* values : {&of_a, &of_b})
     CHECK(eventually([&] { return values->get(key) && hits_without_lock(*values); }));

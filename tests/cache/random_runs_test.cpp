@@ -342,8 +342,9 @@ class loading_run {
         run.trace_.add(id, next.id, each.id, each.key, each.began.count(), each.has_lock,
                        each.is_refresh);
         text_result loaded = run.any_value();
-        if (random.chance(1, 10)) loaded = {{errc::not_found, "none"}, {}};
-        if (random.chance(failures_per_four, 4)) loaded = {{errc::unreachable, "down"}, {}};
+        if (random.chance(1, 10)) loaded = lifering::failure(errc::not_found, "none");
+        if (random.chance(failures_per_four, 4))
+          loaded = lifering::failure(errc::unreachable, "down");
         run.after(time, [this, each, outcome = std::move(loaded), expiry = run.any_expiry()] {
           machine.on_loaded(each, outcome, expiry);
         });
@@ -352,22 +353,25 @@ class loading_run {
     }
     void complete_get(single_flight::caller_id to, text_result outcome, bool is_hit) override {
       trace_checksum one;
-      one.add(to, outcome.error.value(), outcome.message, is_hit);
-      add_bytes(one, outcome.value);
+      one.add(to, outcome.error().value(), outcome.message(), is_hit);
+      add_bytes(one, detail::bytes_of(outcome));
       run.results_ += one.value();
       REQUIRE(callers.erase(to) == 1);
     }
     void count_failed_load() override { run.trace_.add(id, "failed"); }
-    detail::load_id near_version(const std::string& key) override { return near[key].first; }
+    detail::load_id near_version(const std::string& key) override {
+      return near.contains(key) ? near.at(key).first : 0;
+    }
     std::optional<text_result> near_value(const std::string& key,
                                           detail::load_id version) override {
       if (run.random_.chance(1, 4)) near.erase(key);
-      return near[key].first == version ? std::optional(near[key].second) : std::nullopt;
+      if (!near.contains(key) || near.at(key).first != version) return std::nullopt;
+      return near.at(key).second;
     }
     void store_near_entry(const std::string& key, const detail::record& copy) override {
       run.trace_.add(key, copy.version, copy.refresh_at.count(), copy.served_until.count(),
                      copy.stale_until.count());
-      near[key] = {copy.version, copy.to_result()};
+      near.insert_or_assign(key, std::pair{copy.version, copy.to_result()});
     }
     std::size_t waiting_callers() override { return callers.size(); }
     detail::node_id own_id() override { return has_left ? 0 : id; }
@@ -395,24 +399,24 @@ class loading_run {
     return random_.chance(1, 6) ? std::optional(some(random_, 3, 10 * step_)) : std::nullopt;
   }
   text_result any_value() {
-    text_result made{{}, std::to_string(++last_value_)};
-    made.value.resize(
-        has_large_values_ ? 1 << 20 : one_of(random_, {6U, 6U, 6U, 1023U, 1024U, 2000U, 16'384U}));
+    std::string made = std::to_string(++last_value_);
+    made.resize(has_large_values_ ? 1 << 20
+                                  : one_of(random_, {6U, 6U, 6U, 1023U, 1024U, 2000U, 16'384U}));
     return made;
   }
 
   text_result execute(const detail::shard_request& request, bool sender_has_left) {
     const bool reads = request.kind == operation::read;
-    if (sender_has_left && !reads) return {{errc::stopped, "left"}, {}};
+    if (sender_has_left && !reads) return lifering::failure(errc::stopped, "left");
     const bool fails = random_.chance(failures_per_eight_, 8);
-    if (fails && random_.chance(1, 2)) return {{errc::unreachable, "refused"}, {}};
+    if (fails && random_.chance(1, 2)) return lifering::failure(errc::unreachable, "refused");
     std::string response = reads ? store_.read(0, request.key, request.body)
                                  : store_.write(0, request.key, request.body);
     add_bytes(trace_, response);
     if (const auto stored = store_.peek(0, request.key))
       trace_.add(stored->value.size(), stored->expires.time_since_epoch().count());
-    if (fails) return {{errc::timed_out, "no response"}, {}};
-    return {{}, std::move(response)};
+    if (fails) return lifering::failure(errc::timed_out, "no response");
+    return std::move(response);
   }
 
   void change_conditions() {
@@ -457,11 +461,11 @@ class loading_run {
       store_.erase(0, key);
     } else if (action == 9) {
       if (random_.chance(3, 4)) store_.gate().open(0, now + some(random_, 8, step_));
-      text_result hit;
+      text_result hit = std::string();
       trace_.add(store_.try_hit(
           0, detail::hashed_key::of(key, store_.format()), [] { return now; }, hit));
-      trace_.add(hit.error.value());
-      add_bytes(trace_, hit.value);
+      trace_.add(hit.error().value());
+      add_bytes(trace_, detail::bytes_of(hit));
     } else {
       get(at, key);
     }

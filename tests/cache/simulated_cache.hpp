@@ -91,7 +91,7 @@ class simulated_cache {
   /// Throws if a get has returned a row that had been removed before it began.
   void verify() const {
     for (const auto& each : calls) {
-      if (each->got && *each->got && std::stoi(each->got->value) < each->oldest_allowed)
+      if (each->got && *each->got && std::stoi(each->got->value()) < each->oldest_allowed)
         throw std::logic_error("a removed value was returned");
     }
   }
@@ -140,9 +140,10 @@ class simulated_cache {
 
     outcome result_of(detail::outcome ended, std::string body) {
       all.response_bytes += body.size();
-      if (ended == detail::outcome::done) return {{}, std::move(body)};
+      if (ended == detail::outcome::done) return body;
       const bool is_unknown = ended == detail::outcome::unknown;
-      return {{is_unknown ? lifering::errc::timed_out : lifering::errc::unreachable, "failed"}, {}};
+      return lifering::failure(is_unknown ? lifering::errc::timed_out : lifering::errc::unreachable,
+                               "failed");
     }
 
     void call_loader(lifering::cache_detail::loader_call next) override {
@@ -155,18 +156,18 @@ class simulated_cache {
       for (const auto& each : next.loads) {
         ++all.loads;
         ++all.loads_at[index];
-        outcome row{{}, std::to_string(all.rows_[each.key])};
-        row.value.resize(all.value_size, ' ');
+        outcome row = std::to_string(all.rows_[each.key]);
+        row->resize(all.value_size, ' ');
         if (all.database_is_down || fault == loader_fault::fails ||
             fault == loader_fault::times_out)
-          row = {{std::make_error_code(std::errc::io_error), "down"}, {}};
+          row = lifering::failure(std::errc::io_error, "down");
         after(time, [this, each, row] { machine.on_loaded(each, row, all.expiry); });
       }
       after(time, [this, id = next.id] { machine.on_call_returned(id); });
     }
 
     void complete_get(single_flight::caller_id to, outcome found, bool is_hit) override {
-      all.world.trace.add(to, found.error.value(), found.value.size(), is_hit);
+      all.world.trace.add(to, found.error().value(), found ? found->size() : 0, is_hit);
       call& completed = *all.calls.at(to - 1);
       if (completed.got) throw std::logic_error("a get was completed twice");
       --callers;

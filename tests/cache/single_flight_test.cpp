@@ -25,7 +25,7 @@ std::string get_on_three_hosts(simulated_cache& cache, detail::duration time) {
   cache.world.run_for(time);
   std::string text;
   for (const auto& each : calls)
-    text += !each->got ? "waits " : *each->got ? each->got->value.substr(0, 2) : "fails ";
+    text += !each->got ? "waits " : *each->got ? each->got->value().substr(0, 2) : "fails ";
   return text;
 }
 
@@ -204,7 +204,7 @@ void unhealthy_members(std::uint64_t seed) {
   cache.verify();
   for (const auto& each : healthy) {
     if (!each->got.value())
-      throw std::logic_error("a get failed on a healthy member: " + each->got->message);
+      throw std::logic_error("a get failed on a healthy member: " + each->got->message());
     if (is_evident && each->began >= known_since && each->took > 500ms)
       throw std::logic_error("gets still wait for a member that is known to be unhealthy");
   }
@@ -233,7 +233,7 @@ TEST_CASE("callers that wait for another member's hung load don't exhaust max_re
   }
   cache.get_many(0, numbered_keys(199));  // The keys that are being loaded have the same limit.
   CHECK(!cache.get(0, "198")->got);
-  CHECK(cache.get(0, "199")->got.value().error == lifering::errc::busy);
+  CHECK(cache.get(0, "199")->got.value().error() == lifering::errc::busy);
 }
 
 TEST_CASE("if one member's loader fails, other members still refresh the value") {
@@ -344,7 +344,7 @@ TEST_CASE(
     cache.get(i, "key");
   cache.world.run_for(2s);
   for (const auto& each : cache.calls)
-    CHECK(each->got.value().message == "down");
+    CHECK(each->got.value().message() == "down");
   CHECK(cache.loads == 6);
 }
 
@@ -398,8 +398,8 @@ TEST_CASE("the error of a get names load_timeout if a longer timeout would not h
   cache.load_time = 1500ms;
   const auto hasty = cache.get(0, "key", 900ms), patient = cache.get(0, "key", GENERATE(1s, 4s));
   cache.world.run_for(5s);
-  CHECK(hasty->got.value().message == "timed out waiting for the key to be loaded");
-  CHECK_THAT(patient->got.value().message,
+  CHECK(hasty->got.value().message() == "timed out waiting for the key to be loaded");
+  CHECK_THAT(patient->got.value().message(),
              Catch::Matchers::EndsWith("load_timeout, which is 1000 ms"));
 }
 
@@ -565,7 +565,7 @@ TEST_CASE(
     cache.get_many(0, keys);
     world.run_for(100ms);
     REQUIRE(all_have_values(cache));
-    REQUIRE(std::stoi(cache.calls.back()->got->value) == round + 1);
+    REQUIRE(std::stoi(cache.calls.back()->got->value()) == round + 1);
   }
 }
 
@@ -909,7 +909,7 @@ TEST_CASE("an unchanged large value is sent to each member once") {
     cache.world.run_for(150ms);
     const auto call = cache.get(other, "key");
     cache.world.run_for(150ms);
-    CHECK(call->got.value().value == (i < 10 ? "0" : "1") + std::string(99'999, ' '));
+    CHECK(call->got.value().value() == (i < 10 ? "0" : "1") + std::string(99'999, ' '));
   }
   CHECK(cache.response_bytes / cache.value_size == 2);
 }

@@ -219,9 +219,7 @@ lifering::ownership_handlers handlers() {
   const auto later = [](void (*work)(const tenure&)) {
     return [work](const tenure& held, lifering::key_handler::completion done) {
       in_background([=] { work(held), done(); },
-                    [=](const char* why) {
-                      done({make_error_code(std::errc::io_error), why});
-                    });
+                    [=](const char* why) { done(lifering::failure(std::errc::io_error, why)); });
     };
   };
   return {.acquire = later(acquire), .release = later(release), .stop = [](const tenure& held) {
@@ -249,9 +247,9 @@ void load_page(std::vector<lifering::pending_load> entries) {
 struct ledger final : lifering::tenant {
   explicit ledger(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
   lifering::result<std::string> change(std::string_view) override {
-    return {{}, std::to_string(++count)};
+    return std::to_string(++count);
   }
-  lifering::result<std::string> read(std::string_view) const override { return {{}, encode()}; }
+  lifering::result<std::string> read(std::string_view) const override { return encode(); }
   std::string encode() const override { return std::to_string(count); }
   long count;
 };
@@ -289,13 +287,13 @@ class service {
 
   void deposit(const caller& from, const std::string& key) {
     ledgers_.change(key, "", {.timeout = 11s}, [from](const result<std::string>& got) {
-      got ? from->respond("ok " + got.value) : from->fail(got.message);
+      got ? from->respond("ok " + *got) : from->fail(got.message());
     });
   }
 
   void get(const caller& from, const std::string& item) {
     cache_of(item).get(item, [from](const result<std::string>& got) {
-      got ? from->respond("ok " + got.value) : from->fail(got.message);
+      got ? from->respond("ok " + *got) : from->fail(got.message());
     });
   }
 
@@ -305,7 +303,7 @@ class service {
         "DO UPDATE SET version = items.version + 1 RETURNING version",
         {item});
     const auto done = [from, version](const result<>& removed) {
-      removed ? from->respond("ok " + *version) : from->fail(removed.message);
+      removed ? from->respond("ok " + *version) : from->fail(removed.message());
     };
     item == "list" ? lists_.clear(done) : items_.remove(item, done);
   }
@@ -318,9 +316,9 @@ class service {
     pages_.get_many(keys, [from, began = now()](const lifering::cache::results& entries) {
       std::string text = "ok";
       for (const auto& got : entries) {
-        if (!got) return from->fail(got.message);
-        const bool was_stored = std::stod(got.value) < began;
-        text += ' ' + (was_stored ? got.value.substr(0, got.value.find(' ')) : "-");
+        if (!got) return from->fail(got.message());
+        const bool was_stored = std::stod(*got) < began;
+        text += ' ' + (was_stored ? got->substr(0, got->find(' ')) : "-");
       }
       from->respond(text);
     });
@@ -328,9 +326,9 @@ class service {
 
   void enter(const caller& from, const std::string& tenant, int seconds) {
     tenants_.enter(tenant, [=, this](result<lifering::entry> entered) {
-      if (!entered) return from->fail(entered.message);
-      if (entered.value.holder) return from->respond("elsewhere " + entered.value.holder->service);
-      std::thread([=, this, guard = std::move(entered.value.guard)] {
+      if (!entered) return from->fail(entered.message());
+      if (entered->holder) return from->respond("elsewhere " + entered->holder->service);
+      std::thread([=, this, guard = std::move(entered->guard)] {
         from->respond(count(*guard, now() + seconds));
       }).detach();
     });

@@ -85,7 +85,7 @@ TEST_CASE("a join with thirty unreachable seeds and one live seed takes less tha
     cluster joiner(options);
     joiner.start();
     const auto begin = std::chrono::steady_clock::now();
-    CHECK(joiner.join(seeds, 20s).or_throw() == 1);
+    CHECK(joiner.join(seeds, 20s));
     const auto took = std::chrono::steady_clock::now() - begin;
     CHECK(find_member(joiner, "good"));
     return took;
@@ -106,7 +106,7 @@ TEST_CASE("a member joins through a seed that is given as a DNS SRV name", "[clu
   options.name_server = names.address();
   cluster joiner(options);
   joiner.start();
-  CHECK(joiner.join({text}).or_throw() == 1);
+  CHECK(joiner.join({text}));
   CHECK(monitor(joiner).wait_for(2, patience));
 }
 
@@ -120,7 +120,7 @@ TEST_CASE("a seed name that doesn't resolve is looked up again until the member 
   cluster joiner(options);
   joiner.start();
   const auto port = std::to_string(monitor(seed).local_address().port);
-  CHECK(joiner.join({"late.test:" + port}).error == errc::no_seed_responded);
+  CHECK(joiner.join({"late.test:" + port}).error() == errc::no_seed_responded);
   names.add_v4("late.test", "127.0.0.1");
   CHECK(monitor(joiner).wait_for(2, patience));
 }
@@ -153,13 +153,13 @@ TEST_CASE("a member neither accepts traffic from nor connects to an address outs
   closed.start();
   cluster outside(member_options("outside"));
   outside.start();
-  CHECK(outside.join(seeds_of(closed), 1s).error == errc::no_seed_responded);
+  CHECK(outside.join(seeds_of(closed), 1s).error() == errc::no_seed_responded);
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
   CHECK(stat(closed, "streams_accepted") == 0);
 
   // Nor are connections opened to an address outside of them.
-  CHECK(closed.join(seeds_of(outside), 1s).error == errc::no_seed_responded);
+  CHECK(closed.join(seeds_of(outside), 1s).error() == errc::no_seed_responded);
   CHECK(outside.members().size() == 1);
   CHECK(stat(outside, "streams_accepted") == 0);
 
@@ -167,10 +167,10 @@ TEST_CASE("a member neither accepts traffic from nor connects to an address outs
   inside_options.bind = "127.0.0.2:0";
   cluster inside(inside_options);
   inside.start();
-  CHECK(inside.join(seeds_of(closed)).or_throw() == 1);
+  CHECK(inside.join(seeds_of(closed)));
   CHECK(monitor(closed).wait_for(2, patience));
   // Only a stream that comes from the bound address gets as far as this rejection.
-  CHECK(messenger(inside).send_reliably("closed", "hello").error == errc::not_listening);
+  CHECK(messenger(inside).send_reliably("closed", "hello").error() == errc::not_listening);
 }
 
 TEST_CASE("a member outside options::allow is not admitted even through an allowed peer",
@@ -185,9 +185,9 @@ TEST_CASE("a member outside options::allow is not admitted even through an allow
   far_options.bind = "127.0.0.3:0";
   cluster far(far_options);
   far.start();
-  REQUIRE(far.join(seeds_of(friendly)).or_throw() == 1);
+  REQUIRE(far.join(seeds_of(friendly)));
   REQUIRE(monitor(friendly).wait_for(2, patience));
-  REQUIRE(closed.join(seeds_of(friendly)).or_throw() == 1);
+  REQUIRE(closed.join(seeds_of(friendly)));
   CHECK(monitor(closed).wait_for(2, patience));
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK_FALSE(find_member(closed, "far"));

@@ -36,15 +36,15 @@ void call_everything(cluster& member) {
   CHECK_NOTHROW(watch.set_health(true));
   CHECK(watch.running());  // On a stopped member, those calls would have done nothing.
   CHECK(messages.broadcast("from inside"));
-  CHECK(messages.send("nobody", "from inside").error == errc::unknown_member);
+  CHECK(messages.send("nobody", "from inside").error() == errc::unknown_member);
   member.join({}, ignore_result);
   messages.send_reliably("nobody", "from inside", ignore_result);
 
   CHECK(watch.wait_for(1, 1s));
-  CHECK(messages.send_reliably("nobody", "from inside").error == errc::unknown_member);
-  CHECK(watch.force_leave("nobody").error == errc::unknown_member);
+  CHECK(messages.send_reliably("nobody", "from inside").error() == errc::unknown_member);
+  CHECK(watch.force_leave("nobody").error() == errc::unknown_member);
   CHECK(member.await_agreement(patience));
-  const auto join_error = member.join().error;
+  const auto join_error = member.join().error();
   CHECK((!join_error || join_error == errc::busy));
   CHECK(member.leave());
 }
@@ -159,9 +159,9 @@ TEST_CASE("after a join is canceled, the member can join through another seed", 
   cluster unresponsive(member_options("unresponsive")), seed(member_options("seed"));
   const freezer frozen(unresponsive.start());
   cluster member(member_options("a"));
-  std::future<lifering::result<std::size_t>> joined;
+  std::future<lifering::result<>> joined;
   member.start().join(seeds_of(unresponsive), 10min, into(joined)).cancel();
-  CHECK(joined.get().error == errc::canceled);
+  CHECK(joined.get().error() == errc::canceled);
   CHECK(member.join(seeds_of(seed.start())));
 }
 
@@ -199,7 +199,7 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   CHECK(done.get());
   CHECK(pins.pins().empty());
   pins.pin("", "a", into(done));
-  CHECK(done.get().error == errc::empty_key);
+  CHECK(done.get().error() == errc::empty_key);
   pins.dedicate("a", true, into(done));
   CHECK(done.get());
   CHECK(first.self().claims.dedicated);
@@ -207,11 +207,11 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   CHECK(done.get());
   CHECK(!first.self().claims.dedicated);
   monitor(second).force_leave("a", into(done));
-  CHECK(done.get().error == errc::unknown_member);
+  CHECK(done.get().error() == errc::unknown_member);
   second.drain(into(done));
   CHECK(done.get());
   CHECK(second.ring().find("b") == nullptr);
-  std::future<lifering::result<lifering::member_names>> agreed;
+  std::future<lifering::result<>> agreed;
   second.await_agreement(patience, into(agreed));
   CHECK(agreed.get());
   CHECK(first.ring().find("b") == nullptr);
@@ -220,15 +220,15 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   CHECK(second.self().metadata == "new");
   std::future<lifering::result<lifering::inspection>> found;
   lifering::extension(second).inspect(first.self().address, into(found));
-  CHECK(found.get().value.name == "a");
+  CHECK(found.get()->name == "a");
   std::future<lifering::result<lifering::leave_report>> left;
   second.leave(into(left));
   left.wait();
   second.await_agreement(into(agreed));
-  CHECK(agreed.get().error == errc::stopped);
+  CHECK(agreed.get().error() == errc::stopped);
   second.stop();
   second.serve(into(done));
-  CHECK(done.get().error == errc::stopped);
+  CHECK(done.get().error() == errc::stopped);
 }
 
 /// The places where a member calls the application.

@@ -35,7 +35,7 @@ TEST_CASE("two members agree on each key's owner immediately after the join", "[
   options.zone = "east";
   cluster second(options);
   second.start();
-  CHECK(second.join(seeds_of(first)).or_throw() == 1);
+  CHECK(second.join(seeds_of(first)));
   CHECK(second.members().size() == 2);
   REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(first.ring().fingerprint() == second.ring().fingerprint());
@@ -85,9 +85,9 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
 
   member.stop();
   member.stop();
-  CHECK(member.join().error == errc::stopped);
-  CHECK(member.leave().error == errc::stopped);
-  CHECK(lifering::routing(member).pin("key", "a").error == errc::stopped);
+  CHECK(member.join().error() == errc::stopped);
+  CHECK(member.leave().error() == errc::stopped);
+  CHECK(lifering::routing(member).pin("key", "a").error() == errc::stopped);
   CHECK(thrown_by([&] { member.start(); }) == errc::stopped);
   member.update({.weight = 2});
   member.drain();
@@ -118,14 +118,14 @@ TEST_CASE("a member with a different cluster id or placement is rejected with th
   auto options = member_options("b");
   options.cluster = "another";
   cluster foreign(options);
-  CHECK(foreign.start().join(seeds_of(seed), patience).error == errc::wrong_cluster);
+  CHECK(foreign.start().join(seeds_of(seed), patience).error() == errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
   const auto rejected = differing.start().join(seeds_of(seed), patience);
-  CHECK(rejected.error == errc::wrong_placement);
-  CHECK_THAT(rejected.message, Catch::Matchers::ContainsSubstring(" segments"));
+  CHECK(rejected.error() == errc::wrong_placement);
+  CHECK_THAT(rejected.message(), Catch::Matchers::ContainsSubstring(" segments"));
 
   CHECK(seed.members().size() == 1);
   CHECK(foreign.members().size() == 1);
@@ -149,13 +149,13 @@ TEST_CASE("a member that leaves is reported as left, and can rejoin only as a ne
   for (int cycle = 1; cycle <= 10; ++cycle) {
     CAPTURE(cycle);
     cluster goes(member_options("goes"));
-    REQUIRE(goes.start().join(seeds_of(stays)).or_throw() == 1);
+    REQUIRE(goes.start().join(seeds_of(stays)));
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
     REQUIRE(goes.leave().or_throw().acknowledged == 1);
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
     const auto again = goes.join(seeds_of(stays));
-    CHECK(again.error == errc::stopped);
-    CHECK_THAT(again.message, Catch::Matchers::ContainsSubstring("create a new cluster object"));
+    CHECK(again.error() == errc::stopped);
+    CHECK_THAT(again.message(), Catch::Matchers::ContainsSubstring("create a new cluster object"));
     CHECK_FALSE(find_member(stays, "goes"));
     CHECK_FALSE(find_member(goes, "goes"));
   }
@@ -175,9 +175,9 @@ TEST_CASE(
   const bool joins_through_first = GENERATE(false, true);
   CAPTURE(joins_through_first);
   const auto joined = second.join(seeds_of(joins_through_first ? first : seed));
-  CHECK(joined.error == errc::name_in_use);
-  CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
-  CHECK(first.await_agreement(patience).or_throw().empty());
+  CHECK(joined.error() == errc::name_in_use);
+  CHECK_THAT(joined.message(), Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
+  CHECK(first.await_agreement(patience));
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
@@ -218,7 +218,7 @@ TEST_CASE("stop() on another thread cancels a leave that is waiting for an unres
   cluster &first = both.first, &second = both.second;
   const freezer frozen(first);
   std::error_code error;
-  auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error; });
+  auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error(); });
   CHECK(eventually([&] { return second.ring().find("b") == nullptr; }));
   second.stop();
   leaving.get();
@@ -261,7 +261,7 @@ TEST_CASE("a log sink that throws doesn't prevent a member from joining and leav
   };
   cluster member(options);
   member.start();
-  CHECK(member.join(seeds_of(first)).or_throw() == 1);
+  CHECK(member.join(seeds_of(first)));
   CHECK(member.leave().or_throw().acknowledged == 1);
   member.stop();
   CHECK(lines > 1);
@@ -278,7 +278,7 @@ TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "
   other.start();
   for (int i = 0; i < 1000; ++i)
     lifering::extension(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
-  CHECK(other.join(seeds_of(blocked)).or_throw() == 1);
+  CHECK(other.join(seeds_of(blocked)));
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);
   CHECK(blocked.leave().or_throw().acknowledged == 1);
@@ -319,6 +319,6 @@ TEST_CASE("a call with a timeout of 0 fails only if it would have to wait for a 
   REQUIRE(monitor(first).wait_for(2, patience));
   network.partition({"b"});
   first.drain();
-  CHECK(first.await_agreement(0ms).error == lifering::errc::timed_out);
-  CHECK(messenger(first).query({"topic", "", {"b"}}, 0ms).value.unresponsive.size() == 1);
+  CHECK(first.await_agreement(0ms).error() == lifering::errc::timed_out);
+  CHECK(messenger(first).query({"topic", "", {"b"}}, 0ms)->unresponsive.size() == 1);
 }

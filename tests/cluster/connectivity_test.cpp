@@ -46,7 +46,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     CHECK(first.owns("key"));
   }
   SECTION("one of several seeds waits for a second member, and keeps serving after that has left") {
-    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error == errc::no_seed_responded);
+    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error() == errc::no_seed_responded);
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
     cluster second(options);
@@ -104,7 +104,7 @@ TEST_CASE(
   options.advertise = "127.0.0.1:1";
   cluster second(options);
   second.start().join(seeds_of(first), ignore_result);
-  REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::refused; }));
+  REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::rejected; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
 }

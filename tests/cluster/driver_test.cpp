@@ -27,7 +27,7 @@ TEST_CASE(
   auto options = member_options("seed");
   options.placement.segment_bits = 9;
   cluster seed(options), other_placement(member_options("a"));
-  CHECK_THAT(other_placement.start().join(seeds_of(seed.start()), patience).message,
+  CHECK_THAT(other_placement.start().join(seeds_of(seed.start()), patience).message(),
              Catch::Matchers::ContainsSubstring("slots, 2^9 segments"));
   REQUIRE(eventually([&] { return !extension(seed).rejections().empty(); }));
   const lifering::rejection rejected = extension(seed).rejections()[0];
@@ -108,20 +108,20 @@ TEST_CASE("after a leave, operations fail with a message that the member has lef
   CHECK(
       eventually([&] { return log.contains("\"b\" at " + seeds_of(member)[0] + ": draining."); }));
   member.leave(patience).or_throw();
-  CHECK(member.leave().message == "this member has left");
-  CHECK(member.await_agreement().message == "this member has left");
-  CHECK(member.join().message.starts_with("this member is leaving or has left the cluster"));
+  CHECK(member.leave().message() == "this member has left");
+  CHECK(member.await_agreement().message() == "this member has left");
+  CHECK(member.join().message().starts_with("this member is leaving or has left the cluster"));
   std::future<lifering::result<>> serving;
   member.serve_when_joined(into(serving));
-  CHECK(serving.get().error == errc::stopped);
+  CHECK(serving.get().error() == errc::stopped);
 
   REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
   CHECK(stat(both.first, "members_unreplaced") == 0);
   CHECK(monitor(member).tombstones().empty());
   CHECK(monitor(both.first)
             .force_leave("b")
-            .message.ends_with(
-                "\"b\" is not listed as failed; use tombstones() to list failed members"));
+            .message()
+            .ends_with("\"b\" is not listed as failed; use tombstones() to list failed members"));
 }
 
 TEST_CASE("with serve_alone = false, an isolated member is ready only if it holds a lease") {
@@ -180,12 +180,12 @@ TEST_CASE("a bootstrap is logged only if the member had to wait for it") {
 TEST_CASE("a second join that fails with busy doesn't end the wait for the first join") {
   cluster seed(never_failing_options("seed")), member(never_failing_options("a"));
   const freezer frozen(seed.start());
-  std::future<lifering::result<std::size_t>> first;
+  std::future<lifering::result<>> first;
   member.start(seeds_of(seed)[0]).join(seeds_of(seed), 1h, into(first));
-  CHECK(member.join(seeds_of(seed)).error == errc::busy);
+  CHECK(member.join(seeds_of(seed)).error() == errc::busy);
   CHECK_FALSE(extension(member).may_bootstrap());
   member.stop();
-  CHECK(first.get().error == errc::canceled);
+  CHECK(first.get().error() == errc::canceled);
 }
 
 TEST_CASE("each change of the member's own record causes exactly one event") {
@@ -213,9 +213,9 @@ TEST_CASE(
   host.report(component, {{.settled_in = member_phase::serving}});
   CHECK(member.await_agreement(patience));
   member.drain();
-  CHECK(member.await_agreement(10ms).message ==
+  CHECK(member.await_agreement(10ms).message() ==
         "timed out waiting for \"cache\" to complete the handoff");
-  std::future<lifering::result<lifering::member_names>> agreed;
+  std::future<lifering::result<>> agreed;
   member.await_agreement(1h, into(agreed));
   host.detach(component);
   REQUIRE(agreed.wait_for(patience) == std::future_status::ready);

@@ -100,7 +100,7 @@ TEST_CASE("the log names each seed that didn't respond, with the reason", "[clus
   {
     cluster member(options);
     member.start();
-    CHECK(member.join(seeds, 3s).error == errc::no_seed_responded);
+    CHECK(member.join(seeds, 3s).error() == errc::no_seed_responded);
   }
   CHECK(log.contains("No seed has responded yet ("));
   CHECK(log.contains(seeds[0] + ": timed out waiting for a response"));
@@ -124,7 +124,7 @@ TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "
     member.start();
     auto seeds = seeds_of(is_mistaken ? other : member);
     if (seed == "none") seeds.clear();
-    CHECK(member.join(seeds).or_throw() == 0);
+    CHECK(member.join(seeds));
   }
   CHECK(log.contains("All seeds resolve to this member. Running as a single-member cluster.") ==
         (seed != "none"));
@@ -175,7 +175,7 @@ TEST_CASE("a rejection for a different placement names the seed's parameters, an
                        .hash_id = 5};
   cluster seed(options), member(member_options("a"));
   seed.start();  // A rejection by a seed that is over a second younger leaves a member ready.
-  CHECK_THAT(member.start().join(seeds_of(seed), patience).message,
+  CHECK_THAT(member.start().join(seeds_of(seed), patience).message(),
              Catch::Matchers::ContainsSubstring("mixed, 7 vnodes, label {i}{node}, hash 5"));
   CHECK(eventually([&] { return log.contains("Rejected a join request from \"a\""); }));
   CHECK(eventually(
@@ -195,7 +195,7 @@ TEST_CASE("if two queued updates together exceed a limit, the second one fails",
                 into(second));
   frozen.reset();
   CHECK(first.get());
-  CHECK(second.get().error == errc::service_too_long);
+  CHECK(second.get().error() == errc::service_too_long);
   CHECK(eventually([&] {
     return log.contains("Failed to update the local member record: invalid named services");
   }));
@@ -210,13 +210,13 @@ TEST_CASE("a negative timeout counts as expired, and the largest timeout doesn't
   CHECK(monitor(member).wait_for(1, least));
   CHECK(monitor(member).wait_for(0, -1s));
   CHECK_FALSE(monitor(member).wait_for(2, least));
-  auto error = member.join({"127.0.0.1:1"}, least).error;
+  auto error = member.join({"127.0.0.1:1"}, least).error();
   CHECK((error == errc::no_seed_responded || error == errc::timed_out));
   CHECK(error != errc::invalid_seed);
 
   cluster second(member_options("b"));
   second.start();
-  CHECK(second.join(seeds_of(member), most).or_throw() == 1);
+  CHECK(second.join(seeds_of(member), most));
   CHECK(monitor(member).wait_for(2, most));
   CHECK(second.leave(most).or_throw().acknowledged == 1);
 }

@@ -94,7 +94,7 @@ routing_pin{key="big",member="a"} 1
   member.drain();
   CHECK(host.component_metrics().back().value == 0);
   member.stop();
-  CHECK(host.claim({}).error == lifering::errc::stopped);
+  CHECK(host.claim({}).error() == lifering::errc::stopped);
 }
 
 TEST_CASE(
@@ -126,12 +126,13 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
   const extension host(member.start());
   host.attach(failed, "failed");
   host.attach(slow, "slow");
-  host.report(failed, {{.settled_in = lifering::member_phase::draining,
-                        .handoff_result = {lifering::errc::keys_lost, "keys were lost"}}});
+  host.report(failed,
+              {{.settled_in = lifering::member_phase::draining,
+                .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
   host.report(slow, lifering::component_report{});
   const auto left = member.leave(20ms);
-  CHECK(left.error == lifering::errc::keys_lost);
-  CHECK(left.message.starts_with(
+  CHECK(left.error() == lifering::errc::keys_lost);
+  CHECK(left.message().starts_with(
       R"(keys were lost, and timed out waiting for "slow" to complete the handoff)"));
 }
 

@@ -94,7 +94,7 @@ struct long_named_member : memory_member {
 
   bool join() {
     auto error =
-        member->join({host_address(1).to_string(), host_address(2).to_string()}, patience).error;
+        member->join({host_address(1).to_string(), host_address(2).to_string()}, patience).error();
     return !error;
   }
 

@@ -49,7 +49,7 @@ TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]
     CHECK(monitor(second).wait_for(2, patience));
   }
   SECTION("an immediate join() doesn't fail with busy") {
-    CHECK(second.join().or_throw() == 1);
+    CHECK(second.join());
     CHECK(second.members().size() == 2);
   }
   SECTION("an immediate leave() is not undone by the join") {
@@ -89,8 +89,8 @@ TEST_CASE("every value can be written to a stream", "[first use]") {
   CHECK(printed(control_address()).empty());
   CHECK(printed(weight(2.5)) == "2.5");
   CHECK(printed(member_phase::draining) == "draining");
-  CHECK(printed(leave_report{2, {"a", "b\n"}}) == R"({acknowledged: 2, lagging: ["a", "b\x0a"]})");
-  CHECK(printed(result<int>{{errc::busy, "try again"}}) == "try again");
+  CHECK(printed(leave_report{2}) == "{acknowledged: 2}");
+  CHECK(printed(result<int>(failure(errc::busy, "try again"))) == "try again");
   CHECK(printed(event(connectivity_event{})) == "{connectivity: alone}");
   CHECK(printed(options{.control_token = "secret"}).find("secret") == std::string::npos);
   CHECK(all_print_something<member, member_list, member_state, member_update, connectivity,

@@ -37,9 +37,9 @@ bool fails_in_child(cluster& member) {
   lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
   member.begin_leave();  // The parent must not leave.
-  return member.wait_for_termination().error == errc::stopped &&
+  return member.wait_for_termination().error() == errc::stopped &&
          thrown_by([&] { member.start(); }) == errc::stopped &&
-         member.join({"127.0.0.1:1"}).error == errc::stopped &&
+         member.join({"127.0.0.1:1"}).error() == errc::stopped &&
          !monitor(member).wait_for(3, patience);
 }
 
@@ -52,7 +52,7 @@ TEST_CASE(
   cluster second(member_options("b"));
   first->start();
   second.start();
-  REQUIRE(second.join(seeds_of(*first)).or_throw() == 1);
+  REQUIRE(second.join(seeds_of(*first)));
   REQUIRE(monitor(*first).wait_for(2, patience));
 
   CHECK(holds_in_child([&] {

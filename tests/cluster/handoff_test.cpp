@@ -54,7 +54,7 @@ TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handof
   REQUIRE(slow.await_agreement(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
   late.drain();
-  CHECK(lifering::extension(late).confirmed(300ms).error == errc::timed_out);
+  CHECK(lifering::extension(late).confirmed(300ms).outcome.error() == errc::timed_out);
   CHECK(slow.ring().find("late") != nullptr);
   auto confirmed = std::async(std::launch::async, [&] { return late.leave(patience); });
   while (confirmed.wait_for(10ms) != std::future_status::ready)
@@ -148,7 +148,7 @@ TEST_CASE("serve(), update() and drain() return only after the member's own ring
     key += 'k';
   second.drain();
   CHECK_FALSE(second.owns(key));
-  REQUIRE(second.await_agreement(patience).or_throw().empty());
+  REQUIRE(second.await_agreement(patience));
   second.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::updated,
                            &lifering::member_event::kind) == 3);
@@ -198,7 +198,7 @@ TEST_CASE(
   CHECK(last.await_agreement(patience));
   CHECK(rings_with_last() == 0);
   last.serve();
-  CHECK(last.await_agreement().or_throw().empty());
+  CHECK(last.await_agreement());
   CHECK(rings_with_last() == 6);
   CHECK(monitor(last).agreement().all_agree());
   last.leave(patience).or_throw();
@@ -209,13 +209,13 @@ TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't c
           "[handoff]") {
   cluster first(never_failing_options("a"));
   first.start();
-  CHECK(first.await_agreement(patience).or_throw().empty());
+  CHECK(first.await_agreement(patience));
   CHECK_FALSE(monitor(first).agreement().all_agree());
   CHECK_FALSE(monitor(first).agreement().agreed_for);
 
   freezable_member second(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
-  REQUIRE(first.await_agreement(patience).or_throw().empty());
+  REQUIRE(first.await_agreement(patience));
   REQUIRE(
       eventually([&] { return monitor(first).agreement().peers.at(0).round_trip.has_value(); }));
   const auto peer = monitor(first).agreement().peers.at(0);
@@ -225,16 +225,15 @@ TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't c
   CHECK(peer.heard_ago.value() < patience);
 
   second.freeze();
-  const lifering::member_names frozen{"b"};
   first.drain();
   const auto agreed = first.await_agreement(50ms);
-  CHECK(agreed.error == errc::timed_out);
-  CHECK(agreed.value == frozen);
+  CHECK(agreed.error() == errc::timed_out);
+  CHECK(agreed.message() == "timed out waiting for \"b\" to confirm the ring");
   CHECK(monitor(first).agreement().agreeing == 0);
   const auto left = first.leave(100ms);
-  CHECK(left.error == errc::timed_out);
-  CHECK(left.value.lagging == frozen);
-  CHECK_THAT(left.message, Catch::Matchers::ContainsSubstring("to confirm this member's removal"));
+  CHECK(left.error() == errc::timed_out);
+  CHECK_THAT(left.message(),
+             Catch::Matchers::ContainsSubstring("\"b\" to confirm this member's removal"));
   CHECK(first.self().state == lifering::member_state::left);
 }
 
@@ -254,13 +253,13 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
   second.freeze();
   std::future<lifering::result<lifering::leave_report>> unhurried;
   first.leave(10min, into(unhurried));
-  CHECK(first.join().error == errc::stopped);
+  CHECK(first.join().error() == errc::stopped);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   std::future<lifering::result<lifering::leave_report>> hurried;
   first.leave(100ms, into(hurried));
   REQUIRE(hurried.wait_for(patience) == std::future_status::ready);
-  CHECK(hurried.get().error == errc::timed_out);
+  CHECK(hurried.get().error() == errc::timed_out);
   CHECK(first.self().state == lifering::member_state::left);
   CHECK(unhurried.wait_for(patience) == std::future_status::ready);
 }
@@ -279,7 +278,7 @@ TEST_CASE(
   second.thaw();
   CHECK(second.events.has(event_kind::declared_failed, "b"));
   CHECK(monitor(second.member).times_declared_failed() == 1);
-  CHECK(eventually([&] { return stat(second.member, "evictions") >= 1; }));
+  CHECK(eventually([&] { return stat(second.member, "declared_failed") >= 1; }));
   CHECK(monitor(first).times_declared_failed() == 0);
 }
 
@@ -316,7 +315,7 @@ TEST_CASE("suspect() probes a member immediately", "[handoff]") {
   cluster second(options);
   second.start().join(seeds_of(first)).or_throw();
   REQUIRE(monitor(first).wait_for(2, patience));
-  CHECK(monitor(first).suspect("a").error == errc::unknown_member);
+  CHECK(monitor(first).suspect("a").error() == errc::unknown_member);
   const auto before = stat(first, "probes");
   monitor(first).suspect("b").or_throw();
   first.update({.metadata = "refreshes the metrics"});

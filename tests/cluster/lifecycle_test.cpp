@@ -46,8 +46,8 @@ result<> check_end(cluster& member, end_cause cause) {
   const auto ends = late.all_of<end_event>();
   REQUIRE(ends.size() == 1);
   CHECK(ends[0].cause == cause);
-  CHECK(ends[0].outcome.message == outcome.message);
-  CHECK(member.wait_for_termination().error == outcome.error);
+  CHECK(ends[0].outcome.message() == outcome.message());
+  CHECK(member.wait_for_termination().error() == outcome.error());
   return outcome;
 }
 
@@ -78,20 +78,20 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
   }
   SECTION("drain() during the wait cancels it") {
     member.drain();
-    CHECK(serving.get().error == errc::canceled);
+    CHECK(serving.get().error() == errc::canceled);
     frozen.reset();
     REQUIRE(monitor(member).wait_for(2, patience));
     CHECK(member.self().phase == member_phase::draining);
   }
   SECTION("begin_leave() during the wait ends the member without an error") {
     member.begin_leave();
-    CHECK(serving.get().error == errc::stopped);
+    CHECK(serving.get().error() == errc::stopped);
     CHECK(check_end(member, end_cause::left));
   }
   SECTION("stop() during the wait ends the member with an error") {
     member.stop();
-    CHECK(serving.get().error == errc::canceled);
-    CHECK(check_end(member, end_cause::stopped).error == errc::stopped);
+    CHECK(serving.get().error() == errc::canceled);
+    CHECK(check_end(member, end_cause::stopped).error() == errc::stopped);
   }
 }
 
@@ -111,7 +111,7 @@ TEST_CASE(
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
-  CHECK(member.start().join({own_host() + ":1"}).error == errc::no_seed_responded);
+  CHECK(member.start().join({own_host() + ":1"}).error() == errc::no_seed_responded);
   member.serve_when_joined();
   CHECK_FALSE(member.owner("key"));
 }
@@ -137,7 +137,7 @@ TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[
   member.start();
   if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The rejection comes first.
   member.serve_when_joined();
-  CHECK(check_end(member, end_cause::refused).error == errc::wrong_cluster);
+  CHECK(check_end(member, end_cause::rejected).error() == errc::wrong_cluster);
   CHECK_FALSE(member.owns("key"));
 }
 
@@ -151,7 +151,7 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
       "this member is waiting for its name, which is in use by the process at " +
       seeds_of(both.second).front();
   REQUIRE(eventually([&] { return next.readiness().reason == reason; }));
-  CHECK(next.join().error == errc::name_in_use);
+  CHECK(next.join().error() == errc::name_in_use);
   CHECK(served.wait_for(0s) == std::future_status::timeout);
   CHECK_FALSE(next.owns("key"));
   both.second.leave(patience).or_throw();
@@ -185,7 +185,7 @@ TEST_CASE("a member that has joined keeps running if a seed of another cluster r
   auto options = member_options("stranger");
   options.cluster = "another";
   cluster stranger(options);
-  CHECK(both.second.join(seeds_of(stranger.start())).error == errc::wrong_cluster);
+  CHECK(both.second.join(seeds_of(stranger.start())).error() == errc::wrong_cluster);
   both.second.serve_when_joined();
   CHECK(both.second.readiness());
 }
@@ -212,11 +212,11 @@ TEST_CASE("if a member never starts, stop() or its destructor completes wait_for
   {
     cluster member(member_options("a"));
     member.wait_for_termination(into(canceled)).cancel();
-    CHECK(canceled.get().error == errc::canceled);
+    CHECK(canceled.get().error() == errc::canceled);
     member.wait_for_termination(into(ended));
     if (GENERATE(true, false)) member.stop();
   }
-  CHECK(ended.get().error == errc::stopped);
+  CHECK(ended.get().error() == errc::stopped);
 }
 
 TEST_CASE(
@@ -262,7 +262,7 @@ TEST_CASE(
   member.begin_leave(40ms);
   const result<> outcome = check_end(member, end_cause::left);
   CHECK(queue.timeout_ms == 30);
-  CHECK(outcome.error == errc::timed_out);
+  CHECK(outcome.error() == errc::timed_out);
   CHECK(last_line ==
         R"(Left the cluster, but timed out waiting for "queue" to complete the handoff.)");
 }
@@ -283,10 +283,11 @@ TEST_CASE(
     REQUIRE(eventually([&] { return queue.calls == 1; }));
     std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
-    extension(member).report(queue, {{.settled_in = member_phase::draining,
-                                      .handoff_result = {errc::keys_lost, "lost"}}});
+    extension(member).report(queue,
+                             {{.settled_in = member_phase::draining,
+                               .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
     // On a busy machine our report may come too late. That attempt doesn't count.
-    return is_waiting && member.wait_for_termination().error == errc::keys_lost ? 0s : 2s;
+    return is_waiting && member.wait_for_termination().error() == errc::keys_lost ? 0s : 2s;
   }));
 }
 

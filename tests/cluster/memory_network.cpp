@@ -51,7 +51,7 @@ class tapped_transport final : public lifering::transport {
     if (auto opened = inner_->open(bind, receiver); !opened) return opened;
     const std::lock_guard lock(network_->mutex_);
     network_->listeners_[at_] = receiver;
-    return {{}, at_};  // Even if no member can have that address.
+    return at_;  // Even if no member can have that address.
   }
 
   std::error_code send(const lifering::endpoint& to, std::span<const std::uint8_t> bytes) override {

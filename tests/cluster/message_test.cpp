@@ -88,38 +88,31 @@ TEST_CASE("each kind of message is delivered with its payload, sender and kind",
 }
 
 TEST_CASE(
-    "a message of the maximum size arrives, and a larger one throws an error that states the limit",
+    "a message of the maximum size arrives, and a larger one returns an error that states the "
+    "limit",
     "[message]") {
   members_with_mailboxes group(2);
   auto& sender = *group.all[1];
-  const auto limit_of = [&](auto&& attempt) {
-    try {
-      attempt(std::string(2 << 20, 'x'));
-    } catch (const std::system_error& error) {
-      CHECK(error.code() == errc::message_too_large);
-      const std::string text = error.what();
-      return static_cast<std::size_t>(std::stoul(text.substr(text.find("at most ") + 8)));
-    }
-    return std::size_t{0};
+  const auto limit_in = [](const lifering::result<>& sent) -> std::size_t {
+    REQUIRE(sent.error() == errc::message_too_large);
+    return std::stoul(sent.message().substr(sent.message().find("at most ") + 8));
   };
-  const auto direct =
-      limit_of([&](auto bytes) { messenger(sender).send("n0", std::move(bytes)).or_throw(); });
-  const auto all =
-      limit_of([&](auto bytes) { messenger(sender).broadcast(std::move(bytes)).or_throw(); });
-  const auto stream = limit_of(
-      [&](auto bytes) { messenger(sender).send_reliably("n0", std::move(bytes)).or_throw(); });
+  const std::string huge(2 << 20, 'x');
+  const auto direct = limit_in(messenger(sender).send("n0", huge));
+  const auto all = limit_in(messenger(sender).broadcast(huge));
+  const auto stream = limit_in(messenger(sender).send_reliably("n0", huge));
+  CHECK(limit_in(messenger(sender).query({"topic", huge})) > 900);
   CHECK(direct > 1200);
   CHECK(all > 900);
   CHECK(stream == std::size_t{1} << 20);
 
   CHECK(messenger(sender).send("n0", std::string(direct, 'd')));
   CHECK(group.boxes[0]->await(1).back().payload == std::string(direct, 'd'));
-  CHECK(thrown_by([&] { return messenger(sender).send("n0", std::string(direct + 1, 'd')); }) ==
+  CHECK(messenger(sender).send("n0", std::string(direct + 1, 'd')).error() ==
         errc::message_too_large);
   CHECK(messenger(sender).broadcast(std::string(all, 'b')));
   CHECK(group.boxes[0]->await(2).back().payload == std::string(all, 'b'));
-  CHECK(thrown_by([&] { return messenger(sender).broadcast(std::string(all + 1, 'b')); }) ==
-        errc::message_too_large);
+  CHECK(messenger(sender).broadcast(std::string(all + 1, 'b')).error() == errc::message_too_large);
   CHECK(messenger(sender).send_reliably("n0", std::string(stream, 's')));
   CHECK(group.boxes[0]->await(3).back().payload == std::string(stream, 's'));
 }
@@ -129,11 +122,11 @@ TEST_CASE(
     "[message]") {
   cluster alone(member_options("a"));
   const auto all_rejected_with = [&](errc code) {
-    CHECK(messenger(alone).send("b", "x").error == code);
-    CHECK(messenger(alone).send_reliably("b", "x").error == code);
+    CHECK(messenger(alone).send("b", "x").error() == code);
+    CHECK(messenger(alone).send_reliably("b", "x").error() == code);
     std::future<lifering::result<>> sent;
     messenger(alone).send_reliably("b", "x", into(sent));
-    CHECK(sent.get().error == code);
+    CHECK(sent.get().error() == code);
   };
   CHECK(thrown_by([&] { return messenger(alone).send("b", "x"); }) == errc::not_started);
   CHECK(thrown_by([&] { return messenger(alone).send_reliably("b", "x"); }) == errc::not_started);
@@ -142,16 +135,16 @@ TEST_CASE(
         errc::not_started);
   alone.start();
   all_rejected_with(errc::unknown_member);
-  CHECK(messenger(alone).send("a", "x").error == errc::unknown_member);
+  CHECK(messenger(alone).send("a", "x").error() == errc::unknown_member);
   CHECK(messenger(alone).broadcast("nobody receives it"));
   CHECK(eventually([&] {
     for (int i = 0; i < 256; ++i)
       static_cast<void>(messenger(alone).broadcast("flood"));
-    return messenger(alone).broadcast("one too many").error == errc::busy;
+    return messenger(alone).broadcast("one too many").error() == errc::busy;
   }));
   alone.leave().or_throw();
   all_rejected_with(errc::stopped);
-  CHECK(messenger(alone).broadcast("x").error == errc::stopped);
+  CHECK(messenger(alone).broadcast("x").error() == errc::stopped);
   alone.stop();
   all_rejected_with(errc::stopped);
 }
@@ -159,7 +152,7 @@ TEST_CASE(
 TEST_CASE("a reliable message to a stopped member returns an error", "[message]") {
   members_with_mailboxes group(2);
   group.all[0]->stop();
-  auto error = messenger(*group.all[1]).send_reliably("n0", "x").error;
+  auto error = messenger(*group.all[1]).send_reliably("n0", "x").error();
   CHECK((error == errc::unreachable || error == errc::unknown_member));
 }
 
@@ -169,7 +162,7 @@ TEST_CASE("a reliable message can be canceled", "[message]") {
   const freezer frozen(second);
   std::future<lifering::result<>> sent;
   messenger(first).send_reliably("b", std::string(1 << 20, 'x'), into(sent)).cancel();
-  CHECK(sent.get().error == errc::canceled);
+  CHECK(sent.get().error() == errc::canceled);
 }
 
 TEST_CASE(
@@ -194,14 +187,14 @@ TEST_CASE(
   REQUIRE(eventually([&] { return stat(slow, "messages_delivered") == 1; }));
   messenger(sender).send_reliably("slow", half).or_throw();
   messenger(sender).send_reliably("slow", half).or_throw();
-  CHECK(messenger(sender).send_reliably("slow", half).error == errc::busy);
+  CHECK(messenger(sender).send_reliably("slow", half).error() == errc::busy);
   CHECK_THROWS_WITH(messenger(sender).send_reliably("slow", half).or_throw(),
                     Catch::Matchers::ContainsSubstring("message queue is full"));
   CHECK(eventually([&] {
     messenger(sender).send("slow", std::string(1000, 'y')).or_throw();
     return stat(slow, "messages_dropped") > 0;
   }));
-  CHECK(stat(slow, "messages_refused") == 2);
+  CHECK(stat(slow, "messages_rejected") == 2);
   CHECK(delivered == 0);
   release.count_down();
   CHECK(eventually([&] { return stat(slow, "message_bytes_queued") == 0; }));
@@ -215,7 +208,7 @@ TEST_CASE("a listener can respond to a message from a member that has only just 
   mailbox box;
   cluster first(member_options("a"));
   messenger(first).on_message([&](const message& received) {
-    auto error = messenger(first).send(received.from, "response to " + received.payload).error;
+    auto error = messenger(first).send(received.from, "response to " + received.payload).error();
     if (error) ++failed_sends;
   });
   first.start();

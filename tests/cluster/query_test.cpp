@@ -33,12 +33,14 @@ TEST_CASE_METHOD(
     query_pair,
     "a query's result lists a member as declined unless a listener on that member responds",
     "[query]") {
-  const auto listener = messenger(peer).on_query(
-      "greet", [](const auto& query) { query.respond(query.payload + ' ' + query.from); });
-  messenger(peer).on_query(
-      "most", [](const auto& query) { query.respond(std::string(query.max_response_size, 'x')); });
+  const auto listener = messenger(peer).on_query("greet", [](const auto& query) {
+    query.respond(query.payload + ' ' + query.from).or_throw();
+  });
+  messenger(peer).on_query("most", [](const auto& query) {
+    query.respond(std::string(query.max_response_size, 'x')).or_throw();
+  });
   messenger(peer).on_query("more", [](const auto& query) {
-    query.respond(std::string(query.max_response_size + 1, 'x'));
+    query.respond(std::string(query.max_response_size + 1, 'x')).or_throw();
   });
   const auto result = messenger(requester).query({"greet", "hello"}, patience).or_throw();
   CHECK(result.responses.at("peer") == "hello requester");
@@ -62,8 +64,10 @@ TEST_CASE_METHOD(
   std::future<lifering::result<lifering::query_result>> result;
   messenger(requester).query({"load"}, into(result));
   const auto query = arrived.get();
-  query.respond("first");
-  query.respond("second");
+  CHECK(query.respond(std::string(query.max_response_size + 1, 'x')).error() ==
+        lifering::errc::message_too_large);
+  query.respond("first").or_throw();
+  query.respond("second").or_throw();
   CHECK(result.get().or_throw().responses.at("peer") == "first");
 }
 
@@ -80,7 +84,7 @@ TEST_CASE_METHOD(query_pair,
   SECTION("stop") {
     requester.stop();
   }
-  CHECK(ended.get().error == lifering::errc::canceled);
+  CHECK(ended.get().error() == lifering::errc::canceled);
   peer.stop();
-  query.respond("too late");
+  query.respond("too late").or_throw();
 }

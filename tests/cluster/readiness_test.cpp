@@ -121,7 +121,7 @@ TEST_CASE("the first member of a cluster is ready if its seeds' ports are closed
   auto options = member_options("a");
   options.seeds = {own_host() + ":1"};
   cluster member(options);
-  CHECK(member.start().join().error == lifering::errc::no_seed_responded);
+  CHECK(member.start().join().error() == lifering::errc::no_seed_responded);
   CHECK(member.readiness());
 }
 

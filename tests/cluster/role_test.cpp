@@ -80,8 +80,8 @@ TEST_CASE("tombstones() lists failed and left members, and force_leave() turns f
 
   CHECK(monitor(first).force_leave("crashed"));
   CHECK(monitor(first).tombstones()[0].state == lifering::member_state::left);
-  CHECK(monitor(first).force_leave("crashed").error == errc::unknown_member);
-  CHECK(monitor(first).force_leave("nobody").error == errc::unknown_member);
+  CHECK(monitor(first).force_leave("crashed").error() == errc::unknown_member);
+  CHECK(monitor(first).force_leave("nobody").error() == errc::unknown_member);
 }
 
 TEST_CASE("the members_unreplaced metric counts a crashed member only if it owned keys",

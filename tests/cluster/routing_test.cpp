@@ -73,7 +73,8 @@ void pin_with_generation(cluster& requester, const std::string& key, const std::
   const std::string request = 'p' + std::to_string(generation) + ' ' + key;
   REQUIRE(messenger(requester)
               .query({"lifering.pin", request, {target}}, long_enough)
-              .value.responses.size() == 1);
+              .value()
+              .responses.size() == 1);
 }
 
 /// The generation of a pin that was made by a clock thousands of years ahead.
@@ -104,11 +105,11 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     CHECK(to_string(pins[0]) == "\"big\" is pinned to \"" + target + '"');
   }
   CHECK(std::ranges::count(extension(b).component_metrics(), "routing_pin", &metric::name) == 1);
-  CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
-  CHECK(routing(b).pin("big", "nobody").error == errc::unknown_member);
-  CHECK(routing(b).pin("", "a").error == lifering::errc::empty_key);
-  CHECK(routing(b).pin(std::string(256, 'k'), "a").error == errc::invalid_claim);
-  CHECK(routing(b).dedicate("nobody").error == errc::unknown_member);
+  CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error() == errc::pin_conflict);
+  CHECK(routing(b).pin("big", "nobody").error() == errc::unknown_member);
+  CHECK(routing(b).pin("", "a").error() == lifering::errc::empty_key);
+  CHECK(routing(b).pin(std::string(256, 'k'), "a").error() == errc::invalid_claim);
+  CHECK(routing(b).dedicate("nobody").error() == errc::unknown_member);
   REQUIRE(routing(b).unpin("big", long_enough));
   CHECK(b.ring().fingerprint() == unpinned);
   // One member may have two keys of a segment. The list is sorted by key.
@@ -134,7 +135,7 @@ TEST_CASE("if a key is pinned to two members concurrently, exactly one pin remai
         std::async(std::launch::async, [&] { return routing(b).pin("big", "d", long_enough); });
     const result<> to_c = routing(a).pin("big", "c", long_enough), to_d = other.get();
     for (const result<>& each : {to_c, to_d})
-      CHECK((each || each.error == errc::pin_conflict));
+      CHECK((each || each.error() == errc::pin_conflict));
     CHECK(eventually([&] {
       const auto left = pinned_members(a, "big");
       return left == pinned_members(b, "big") &&
@@ -180,7 +181,7 @@ TEST_CASE(
 
   // No generation is above this one, so b drops its new pin immediately, as if it had lost a race.
   pin_with_generation(a, "big", "a", max_pin_generation);
-  CHECK(routing(a).pin("big", "b", long_enough).error == errc::pin_conflict);
+  CHECK(routing(a).pin("big", "b", long_enough).error() == errc::pin_conflict);
   CHECK(pinned_members(a, "big") == member_names{"a"});
 }
 
@@ -228,7 +229,7 @@ TEST_CASE(
   REQUIRE(eventually([&] { return !!routing(a).pin("moved", "c"); }));
   network.partition({"c"});
   CHECK(eventually([&] {
-    return routing(a).unpin("kept", std::chrono::milliseconds(100)).error == errc::unreachable;
+    return routing(a).unpin("kept", std::chrono::milliseconds(100)).error() == errc::unreachable;
   }));
   REQUIRE(eventually([&] { return !!routing(a).pin("moved", "b"); }));
   network.heal();
@@ -392,7 +393,7 @@ TEST_CASE(
   std::size_t count = 0;
   while ((pinned = routing(a).pin(std::string(200, 'k') + std::to_string(count), "b", long_enough)))
     ++count;
-  CHECK(pinned.error == errc::too_many_claims);
+  CHECK(pinned.error() == errc::too_many_claims);
   CHECK(count == 3);
   REQUIRE(a.await_agreement(long_enough));
   CHECK(routing(a).pins().size() == count);
@@ -411,7 +412,7 @@ TEST_CASE(
   config.limits.datagram = 512;
   all.add(config);
   all.network.partition({"b"});
-  CHECK(routing(a).pin("key", "b", std::chrono::milliseconds(20)).error == errc::timed_out);
+  CHECK(routing(a).pin("key", "b", std::chrono::milliseconds(20)).error() == errc::timed_out);
 }
 
 TEST_CASE("pin() and dedicate() fail with any placement other than slots", "[routing]") {
@@ -419,8 +420,8 @@ TEST_CASE("pin() and dedicate() fail with any placement other than slots", "[rou
   options.placement = lifering::placement_options::classic();
   lifering::cluster member(options);
   const lifering::routing pins(member.start());
-  CHECK(pins.pin("key", "a").error == lifering::errc::invalid_placement);
-  CHECK(pins.dedicate("a", true).error == lifering::errc::invalid_placement);
+  CHECK(pins.pin("key", "a").error() == lifering::errc::invalid_placement);
+  CHECK(pins.dedicate("a", true).error() == lifering::errc::invalid_placement);
   CHECK(pins.pins().empty());
 }
 

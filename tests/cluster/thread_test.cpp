@@ -50,11 +50,11 @@ std::error_code change_everything(cluster& member, int round) {
   note(thrown_by([&] { member.update({.service = "10.0.0.1:" + std::to_string(round)}); }));
   note(thrown_by([&] { round % 3 == 0 ? member.drain() : member.serve(); }));
   note(thrown_by([&] { monitor(member).set_health(round % 5 != 0); }));
-  note(messenger(member).send("a", "hello").error);
-  if (round % 10 == 0) note(messenger(member).broadcast("hello all").error);
-  if (round % 10 == 5) note(messenger(member).send_reliably("a", std::string(5000, 'x')).error);
+  note(messenger(member).send("a", "hello").error());
+  if (round % 10 == 0) note(messenger(member).broadcast("hello all").error());
+  if (round % 10 == 5) note(messenger(member).send_reliably("a", std::string(5000, 'x')).error());
   // This call waits, so that requests don't pile up in front of the joining threads.
-  note(monitor(member).force_leave("nobody").error);
+  note(monitor(member).force_leave("nobody").error());
   messenger(member).send_reliably("a", "hello", ignore_result);
   return found;
 }
@@ -63,7 +63,7 @@ constexpr int min_joins = 3;
 
 std::error_code join_and_leave(cluster& member, const std::vector<std::string>& seeds, int round,
                                std::atomic<int>& joins) {
-  auto error = member.join(seeds, 5s).error;
+  auto error = member.join(seeds, 5s).error();
   if (!is_expected(error)) return error;
   if (!error) ++joins;
   // A leave is final, so give the joins time to run first.
@@ -71,7 +71,7 @@ std::error_code join_and_leave(cluster& member, const std::vector<std::string>& 
     std::this_thread::sleep_for(5ms);
     return {};
   }
-  error = member.leave(500ms).error;
+  error = member.leave(500ms).error();
   return is_expected(error) ? std::error_code() : error;
 }
 

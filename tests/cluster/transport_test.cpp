@@ -40,7 +40,7 @@ TEST_CASE("members join, exchange messages and detect failures over a transport 
   memory_member three(network, 3, keys);
   memory_member four(network, 4, keys);
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({host_address(1).to_string()}).or_throw() == 1);
+    REQUIRE(each->member->join({host_address(1).to_string()}));
   for (auto* each : {&one, &two, &three, &four})
     REQUIRE(monitor(*each->member).wait_for(4, patience));
   CHECK(open_sockets() == sockets_before);
@@ -93,7 +93,7 @@ TEST_CASE(
   const auto sent = messenger(*one.member).send_reliably("member-2", "hello");
   CHECK(receives(two, "hello"));
   CHECK_FALSE(sent);
-  CHECK(lifering::may_have_taken_effect(sent.error));
+  CHECK(lifering::may_have_taken_effect(sent.error()));
 }
 
 TEST_CASE("streams time out even if the transport never reports anything", "[transport]") {
@@ -103,12 +103,12 @@ TEST_CASE("streams time out even if the transport never reports anything", "[tra
   memory_member one(std::move(options));
   memory_member two(network, 2);
   // On a busy machine the join may need more than the short timeout.
-  REQUIRE(eventually([&] { return two.member->join({host_address(1).to_string()}).value == 1; }));
+  REQUIRE(eventually([&] { return two.member->join({host_address(1).to_string()}).has_value(); }));
 
   SECTION("a connection attempt that never completes times out") {
     REQUIRE(monitor(*one.member).wait_for(2, patience));
     network->cut(host_address(2));
-    auto error = messenger(*one.member).send_reliably("member-2", "lost").error;
+    auto error = messenger(*one.member).send_reliably("member-2", "lost").error();
     CHECK((error == errc::timed_out || error == errc::unknown_member));
   }
   SECTION("an idle incoming stream is closed") {
@@ -132,7 +132,7 @@ TEST_CASE("streams_per_source also limits the incoming streams of a custom trans
   for (int i = 0; i < 130; ++i)
     held.push_back(network->open_stream(host_address(9), host_address(1)));
   frozen.reset();
-  CHECK(eventually([&] { return stat(*one.member, "streams_refused_source") == 128 - 16; }));
+  CHECK(eventually([&] { return stat(*one.member, "streams_rejected_source") == 128 - 16; }));
   CHECK(stat(*one.member, "dropped", "no_room") == 2);
 }
 

@@ -295,7 +295,7 @@ TEST_CASE(
     packet[oldest_reader_at] = ++packet[version_at];
     return packet;
   });
-  CHECK(too_new.join(seeds_of(running), patience).error == lifering::errc::wrong_version);
+  CHECK(too_new.join(seeds_of(running), patience).error() == lifering::errc::wrong_version);
   CHECK(eventually([&] {
     return std::ranges::count(lifering::extension(running).rejections(),
                               make_error_code(lifering::errc::wrong_version),

@@ -100,7 +100,7 @@ TEST_CASE("weights that nginx does not support, or that require too many points,
   hash_ring ring{large.placement()};
   CHECK(thrown_by([&] {
           ring.add({"a", weight_of(100'000)});
-        }).error == lifering::errc::too_many_points);
+        }).error() == lifering::errc::too_many_points);
   CHECK(ring.size() == 0);
 }
 

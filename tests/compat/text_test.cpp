@@ -10,7 +10,7 @@ namespace compat = lifering::compat;
 namespace {
 
 std::string parse_error(std::string_view text) {
-  return thrown_by([&] { compat::parse(text); }).message;
+  return thrown_by([&] { compat::parse(text); }).message();
 }
 
 }  // namespace

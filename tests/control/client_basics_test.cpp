@@ -67,7 +67,7 @@ TEST_CASE_METHOD(two_members, "a client without a table reports why it has none"
   CHECK(lifering::ring_client_options().validate());
   const auto fails_with = [](lifering::ring_client_options options, lifering::errc error) {
     const ring_client client(std::move(options));
-    return eventually([&] { return client.wait_for_table({}).error == error; }) &&
+    return eventually([&] { return client.wait_for_table({}).error() == error; }) &&
            client.ring().owner("key") == nullptr;
   };
   a.start();

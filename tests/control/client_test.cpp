@@ -240,7 +240,7 @@ TEST_CASE("every truncated or corrupt table is rejected") {
   for (const auto& [which, at, value, message] : rows) {
     auto bytes = tables[which];
     *((at < 0 ? bytes.end() : bytes.begin()) + at) = value;
-    CHECK_THAT(parse_table(with_right_checksum(bytes), held).message, ContainsSubstring(message));
+    CHECK_THAT(parse_table(with_right_checksum(bytes), held).message(), ContainsSubstring(message));
   }
 }
 
@@ -257,7 +257,7 @@ TEST_CASE("a client keeps its table when the responses are malformed", "[long]")
         status_200 + tables[1].substr(0, 60), status_200 + "<html>"}) {
     server.respond_with(bytes);
     REQUIRE(server.await_processed());
-    CHECK(client.last_error().error == lifering::errc::not_a_member);
+    CHECK(client.last_error().error() == lifering::errc::not_a_member);
     CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
   }
 }
@@ -349,8 +349,8 @@ TEST_CASE("each kind of bad response has a specific error, which the next table 
     server.respond_with(bytes);
     const lifering::ring_client client({.members = {directory / "s"}, .timeout = 60s});
     REQUIRE(eventually([&] { return !client.last_error(); }));
-    CHECK(client.last_error().error == code);
-    CHECK(client.last_error().message ==
+    CHECK(client.last_error().error() == code);
+    CHECK(client.last_error().message() ==
           "failed to fetch the ring table from " + directory / "s" + ": " + message);
     if (code != errc::busy) continue;
     server.respond_with(table_response(1, false, "a"));
@@ -378,11 +378,11 @@ TEST_CASE(
   const auto error_of = [](const lifering::ring_client_options& given, const char* substring) {
     const lifering::ring_client client(given);
     CHECK(eventually(
-        [&] { return client.wait_for_table(0ms).message.find(substring) != std::string::npos; }));
+        [&] { return client.wait_for_table(0ms).message().find(substring) != std::string::npos; }));
     CHECK(client.age() == std::chrono::milliseconds::max());
     const auto ring = client.ring();
     CHECK(ring.owner("key") == nullptr);
-    return client.last_error().error;
+    return client.last_error().error();
   };
   auto given = following("a");
   CHECK(error_of(given, "requires the slots placement") == lifering::errc::invalid_option);
@@ -426,7 +426,7 @@ TEST_CASE(
   CHECK(!wait(10ms).get());
   auto canceled = wait(1h);
   latest.cancel();
-  CHECK(canceled.get().error == lifering::errc::canceled);
+  CHECK(canceled.get().error() == lifering::errc::canceled);
   CHECK(patient.wait_for(0s) == std::future_status::timeout);
 
   SECTION("a member starts") {
@@ -439,17 +439,17 @@ TEST_CASE(
     std::error_code last;
     client->wait_for_table(1h, [&last, &ending = *client](const auto&) {
       std::this_thread::sleep_for(100ms);  // It may use the client until it returns.
-      ending.wait_for_table(1h, [&last](const auto& ended) { last = ended.error; });
+      ending.wait_for_table(1h, [&last](const auto& ended) { last = ended.error(); });
     });
     client.reset();
     CHECK(last == lifering::errc::stopped);
     REQUIRE(patient.wait_for(0s) == std::future_status::ready);
-    CHECK(patient.get().error == lifering::errc::stopped);
+    CHECK(patient.get().error() == lifering::errc::stopped);
   }
   SECTION("a callback destroys the client") {
     const auto call = client->wait_for_table(1h, [&](const auto&) { client.reset(); });
     call.cancel();
-    CHECK(patient.get().error == lifering::errc::stopped);
+    CHECK(patient.get().error() == lifering::errc::stopped);
   }
 }
 
@@ -610,7 +610,7 @@ TEST_CASE("a client without a cluster id adopts the id of the first table that i
   foreign.cluster = "other";
   theirs.start(foreign);
   CHECK(eventually([&] {
-    return client.last_error().message.find(R"(belongs to the cluster \"other\")") !=
+    return client.last_error().message().find(R"(belongs to the cluster \"other\")") !=
            std::string::npos;
   }));
   CHECK(client.ring().members()[0].name == "b");
@@ -655,9 +655,9 @@ TEST_CASE(
   CHECK(eventually([&] {
     const auto first = parse_table(of_b({"GET", "/ring/table"}).body, {});
     const auto second = parse_table(of_c({"GET", "/ring/table"}).body, {});
-    return first && second && first.value.members.size() == 2 &&
-           second.value.members.size() == names.size() - 2 && first.value.minority != are_equal &&
-           second.value.minority == are_equal;
+    return first && second && first->members.size() == 2 &&
+           second->members.size() == names.size() - 2 && first->minority != are_equal &&
+           second->minority == are_equal;
   }));
 }
 
@@ -717,7 +717,7 @@ TEST_CASE(
     bytes += {0, 0, 0, static_cast<char>(shared_segments)};
     for (int i = 0; i < shared_segments; ++i)
       bytes += {0, 0, 0, 0, 0, 2, 0, 1, 8, 0};  // The first and the last member share segment 0.
-    return parse_table(with_right_checksum(bytes + std::string(2 * 2 + 4, 0)), {}).message;
+    return parse_table(with_right_checksum(bytes + std::string(2 * 2 + 4, 0)), {}).message();
   };
   CHECK(error_for(126, 1) == "");
   CHECK_THAT(error_for(127, 1), ContainsSubstring("exceed the combined limit of 262144"));
@@ -734,8 +734,8 @@ TEST_CASE("a client's error messages never contain its bearer token") {
   const lifering::ring_client client(
       {.members = {directory / "s"}, .token = read_token, .timeout = 60s});
   REQUIRE(eventually([&] { return !client.last_error(); }));
-  CHECK_THAT(client.last_error().message, !ContainsSubstring("token-"));
-  if (padding.empty()) CHECK_THAT(client.last_error().message, ContainsSubstring("[token]"));
+  CHECK_THAT(client.last_error().message(), !ContainsSubstring("token-"));
+  if (padding.empty()) CHECK_THAT(client.last_error().message(), ContainsSubstring("[token]"));
 
   server.respond_with("HTTP/1.1 400 Bad\r\n\r\n{\"error\": \"Bearer " + read_token + "\"}");
   std::ofstream(directory / "token") << read_token;
@@ -773,7 +773,7 @@ TEST_CASE(
   all.start(all.options('b'));
   const auto members_of = [&](const std::string& ring) {
     const auto table = parse_table(handle({"GET", "/ring/table", {{"ring", ring}}}).body, {});
-    return table ? std::ssize(table.value.members) : -1;
+    return table ? std::ssize(table->members) : -1;
   };
   for (int i = 0; i < 100; ++i)
     REQUIRE(eventually([&] { return members_of(std::to_string(i)) == 0; }));
@@ -868,8 +868,8 @@ TEST_CASE("a client resolves a member's host name, and skips a name that doesn't
   const std::string unknown = "nowhere.onion:80";  // Resolvers reject it without querying a server.
   const lifering::ring_client lost({.members = {unknown}});
   REQUIRE(eventually([&] { return !lost.last_error(); }));
-  CHECK(lost.last_error().error == lifering::errc::unreachable);
-  CHECK_THAT(lost.last_error().message,
+  CHECK(lost.last_error().error() == lifering::errc::unreachable);
+  CHECK_THAT(lost.last_error().message(),
              ContainsSubstring("failed to fetch the ring table from " + unknown));
 
   // The name localhost stands for 127.0.0.1, where only the kernel knows a free port.

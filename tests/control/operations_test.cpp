@@ -169,7 +169,8 @@ TEST_CASE_METHOD(
   SECTION("a different view") {
     lifering::messenger(b.member).on_query(
         "lifering.view", [](const lifering::incoming_query& query) {
-          query.respond(encode(lifering::control::health_response{.view_checksum = 1}, 100));
+          query.respond(encode(lifering::control::health_response{.view_checksum = 1}, 100))
+              .or_throw();
         });
     CHECK_THAT(a.status(),
                ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("differing":["b"])"));
@@ -240,7 +241,8 @@ TEST_CASE_METHOD(managed_trio, "GET /keys reports why a member's keys are unknow
   c.routes.reset();
   CHECK(lists("key management requires a control address, but none is configured"));
   const auto garbled = messenger(c.member).on_query(
-      "lifering.keys", [](const lifering::incoming_query& query) { query.respond("[]"); });
+      "lifering.keys",
+      [](const lifering::incoming_query& query) { query.respond("[]").or_throw(); });
   CHECK(lists("malformed response"));
   garbled.remove();
   const freezer frozen(c.member);
@@ -405,7 +407,7 @@ TEST_CASE_METHOD(managed_trio,
                  "a non-member with a different encryption key doesn't make the cluster unhealthy",
                  "[operations]") {
   managed_member stranger(managed_options("stranger"), 'b');
-  CHECK(stranger.member.join(seeds_of(a.member)).error == lifering::errc::wrong_key);
+  CHECK(stranger.member.join(seeds_of(a.member)).error() == lifering::errc::wrong_key);
   CHECK_THAT(a.why(seeds_of(stranger.member)[0]), ContainsSubstring("wrong_key"));
   CHECK(eventually([this] { return a.status().find(R"("well":true)") != std::string::npos; }));
 }
@@ -415,9 +417,9 @@ TEST_CASE_METHOD(managed_trio, "an absent member that only a peer knows of block
   c.routes.reset();
   lifering::messenger(c.member).on_query("lifering.view", [this](const auto& query) {
     auto replies = messenger(c.member).query({"lifering.view", "", {"b"}}, patience);
-    auto response = lifering::control::decode_health_response(replies.value.responses["b"]).value();
+    auto response = lifering::control::decode_health_response(replies->responses["b"]).value();
     response.absent_ids = {12345};
-    query.respond(encode(response, query.max_response_size));
+    query.respond(encode(response, query.max_response_size)).or_throw();
   });
   CHECK(eventually(
       [this] { return a.rotate().body.find("1 member known only to") != std::string::npos; }));

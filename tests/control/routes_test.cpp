@@ -249,14 +249,15 @@ TEST_CASE("members and each kind of event are serialized with the expected JSON 
   const std::chrono::system_clock::time_point time(1500ms);
   const std::pair<event, std::string> rows[] = {
       {member_event{event_kind::declared_failed, 7, time, 0, subject, true},
-       R"("evicted","t":1.5,"member":)" + control::serialize(subject) + R"(,"restarted":true)"},
+       R"("declared_failed","t":1.5,"member":)" + control::serialize(subject) +
+           R"(,"restarted":true)"},
       {ring_event{7, time, 1, 0xab, 3, 0.25},
        R"("ring","t":1.5,"version":1,"fingerprint":"00000000000000ab","members":3,"moved":0.25,)"
        R"("before":")" +
            fingerprint_text(ring_snapshot().fingerprint()) + '"'},
       {readiness_event{7, time, {false, "why"}},
        R"("readiness","t":1.5,"ready":false,"reason":"why")"},
-      {end_event{7, time, end_cause::refused}, R"("end","t":1.5,"cause":"refused")"}};
+      {end_event{7, time, end_cause::rejected}, R"("end","t":1.5,"cause":"rejected")"}};
   for (const auto& row : rows)
     CHECK(control::serialize(row.first) == R"({"event":)" + row.second + R"(,"number":7})");
 }
@@ -266,7 +267,7 @@ TEST_CASE("the join, drain and leave routes report their results") {
   all.call_route("POST", "/log", {{"level", "warning"}});
   const json joined =
       all.call_route("POST", "/join", {{"seed", "10.0.0.9," + seeds_of(all.b).at(0)}});
-  CHECK(joined["responded"].number() == 1);
+  CHECK(joined["members"].number() > 1);
   CHECK(joined["members"].number() == 3);
   CHECK(eventually([&] { return all.log.contains("from the application: POST /join?seed="); }));
   CHECK(all.of_a({"POST", "/drain", {{"wait", "false"}}, "{}"}).body ==
@@ -435,7 +436,7 @@ TEST_CASE("reports from any member's components and balancer appear in the contr
   for (cluster* each : {&all.b, &all.c}) {
     const auto balancer = [paused = false](const lifering::incoming_query& incoming) mutable {
       if (incoming.payload != "status") paused = incoming.payload == "pause";
-      incoming.respond(paused ? "is paused" : "");
+      incoming.respond(paused ? "is paused" : "").or_throw();
     };
     messenger(*each).on_query("lifering.balancer.operator", balancer);
   }
@@ -467,8 +468,9 @@ health_response health_of_b(trio& all, const std::string& depth) {
 
 /// Makes a member without routes respond to the queries of one topic with a fixed text.
 lifering::listener always_respond(cluster& member, const char* topic, const std::string& text) {
-  return messenger(member).on_query(
-      topic, [text](const lifering::incoming_query& incoming) { incoming.respond(text); });
+  return messenger(member).on_query(topic, [text](const lifering::incoming_query& incoming) {
+    incoming.respond(text).or_throw();
+  });
 }
 
 TEST_CASE(
@@ -565,7 +567,7 @@ TEST_CASE(
           .view_checksum = 1, .next_member = {true, true}, .balancer_status = "is paused"},
       100);
   const auto late = messenger(all.c).on_query("lifering.view", [view](const auto& incoming) {
-    incoming.respond(incoming.payload.empty() ? view : outdated);
+    incoming.respond(incoming.payload.empty() ? view : outdated).or_throw();
   });
   // The path counts as blocked only if the health query has forgotten that it works.
   always_respond(all.c, "lifering.reach", encode(reachability{}));
@@ -577,7 +579,7 @@ TEST_CASE(
   late.remove();
   messenger(all.c).on_query("lifering.view", [&all, weight = 1](const auto& incoming) mutable {
     if (incoming.payload == "full") all.c.update({.weight = ++weight});
-    incoming.respond(outdated);
+    incoming.respond(outdated).or_throw();
   });
   CHECK(all.eventually_contains({"GET", "/status"}, "(the cluster is still changing)"));
   all.c.stop();
@@ -724,7 +726,8 @@ TEST_CASE(
       const auto respond = [paths = each.blocked_paths, name = peer->name()](const auto& incoming) {
         const std::string path =
             name + (incoming.payload == name ? incoming.from : incoming.payload);
-        incoming.respond(encode(reachability{.udp = true, .tcp = paths.find(path) == paths.npos}));
+        incoming.respond(encode(reachability{.udp = true, .tcp = paths.find(path) == paths.npos}))
+            .or_throw();
       };
       listeners.push_back(messenger(*peer).on_query("lifering.reach", respond));
     }
@@ -837,7 +840,7 @@ TEST_CASE(
     return all.call_route("GET", "/why", {{"target", target}})["findings"];
   };
   const std::pair<const char*, texts> expected[] = {
-      {"nobody", {"unknown", "wrong_version", "wrong_cluster", "refused", "wrong_key"}},
+      {"nobody", {"unknown", "wrong_version", "wrong_cluster", "rejected", "wrong_key"}},
       {"x", {"cluster_full"}},
       {"b", {"name_in_use", "none"}},
       {"a", {"none"}},
@@ -984,8 +987,9 @@ TEST_CASE("POST /leave fails with status 409 if keys were lost") {
   trio all;
   const lifering::extension host(all.a);
   host.attach(jobs, "jobs");
-  host.report(jobs, {{.settled_in = member_phase::draining,
-                      .handoff_result = {lifering::errc::keys_lost, "2 keys are lost"}}});
+  host.report(
+      jobs, {{.settled_in = member_phase::draining,
+              .handoff_result = lifering::failure(lifering::errc::keys_lost, "2 keys are lost")}});
   const auto got = all.of_a({"POST", "/leave"});
   CHECK(got.status == 409);
   CHECK_THAT(got.body, ContainsSubstring("2 keys are lost"));

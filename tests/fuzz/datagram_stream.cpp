@@ -34,7 +34,7 @@ struct fake_transport final : transport {
   transport_traits traits() const override { return {.carries_datagrams = false}; }
   result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> new_listener) override {
     receiver = std::move(new_listener);
-    return {{}, bind};
+    return bind;
   }
   void async_connect(const endpoint&, connected done) override {
     done({}, std::make_shared<fake_stream>(bytes_view(), 1));

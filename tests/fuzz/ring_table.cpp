@@ -24,7 +24,7 @@ void run(bytes_view input) {
     bytes += static_cast<char>(checksum >> shift);
   const auto parsed = client_detail::parse_table(bytes, held);
   if (!parsed) return;
-  const auto& table = parsed.value;
+  const auto& table = *parsed;
   LIFERING_CHECK(table.tag != 0 && table.owners.size() == std::size_t{1} << table.bits);
   for (const auto owner : table.owners)
     LIFERING_CHECK(owner <= table.members.size());

@@ -49,7 +49,7 @@ void check_forged_bytes(const keyring_ptr& keys, std::string_view bytes, std::si
     connection split(keys, steps), whole(keys, steps);
     const frames got = receive_all(*split.receiver, bytes, piece_size);
     LIFERING_CHECK(got == receive_all(*whole.receiver, bytes, bytes.size()));
-    LIFERING_CHECK(split.receiver->status().error == whole.receiver->status().error);
+    LIFERING_CHECK(split.receiver->status().error() == whole.receiver->status().error());
     LIFERING_CHECK(!keys || got.empty());
   }
 }

@@ -10,8 +10,8 @@ using namespace tenants_detail;
 
 struct echo final : tenant {
   explicit echo(std::string_view stored) : text(stored) {}
-  result<std::string> change(std::string_view request) override { return {{}, text = request}; }
-  result<std::string> read(std::string_view) const override { return {{}, text}; }
+  result<std::string> change(std::string_view request) override { return text = request; }
+  result<std::string> read(std::string_view) const override { return text; }
   std::string encode() const override { return text; }
   std::string text;
 };
@@ -41,7 +41,7 @@ void run(bytes_view input) {
   machine.begin({*incoming, *incoming}, now);
   state_record found{1, "state"};
   if (incoming->is_retry) found.responses.push_back({response_name(*incoming), incoming->body});
-  if (machine.loaded({{}, found}, now) == holder::need::save)
+  if (machine.loaded(found, now) == holder::need::save)
     LIFERING_CHECK(machine.write().responses.size() == 1);
 }
 

@@ -232,12 +232,12 @@ TEST_CASE("a flood of fake members in the name of a real member admits none of t
 }
 
 TEST_CASE("a flood of idle connections does not block the members' streams", "[flood][silent]") {
-  CHECK(run_flood("silent", with_profile(), "streams_refused") < 32);
+  CHECK(run_flood("silent", with_profile(), "streams_rejected") < 32);
 }
 
 TEST_CASE("a flood of connections with incomplete frames does not block the members' streams",
           "[flood][unfinished]") {
-  CHECK(run_flood("unfinished", with_profile(), "streams_refused") < 32);
+  CHECK(run_flood("unfinished", with_profile(), "streams_rejected") < 32);
 }
 
 namespace {

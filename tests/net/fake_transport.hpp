@@ -72,7 +72,7 @@ class fake_transport final : public transport {
   transport_traits traits() const override { return properties; }
   result<endpoint> open(const endpoint&, std::shared_ptr<listener> new_listener) override {
     receiver = std::move(new_listener);
-    return {{}, address};
+    return address;
   }
   std::error_code send(const endpoint& to, std::span<const std::uint8_t>) override {
     sent_to.push_back(to);

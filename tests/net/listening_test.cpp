@@ -36,8 +36,8 @@ TEST_CASE("UDP and TCP bind the same port, even if the system chooses it") {
   std::unique_ptr<carrier> sockets;
   REQUIRE_FALSE(ports.open(bind, sockets));
   CHECK(sockets->local().port != 0);
-  CHECK(base::open_port({sockets->local(), SOCK_DGRAM, ""}).error == errc::address_in_use);
-  CHECK(base::open_port({sockets->local(), SOCK_STREAM, ""}).error == errc::address_in_use);
+  CHECK(base::open_port({sockets->local(), SOCK_DGRAM, ""}).error() == errc::address_in_use);
+  CHECK(base::open_port({sockets->local(), SOCK_STREAM, ""}).error() == errc::address_in_use);
 }
 
 TEST_CASE("if the UDP or TCP port is in use, the error identifies it and no socket stays open") {
@@ -46,10 +46,10 @@ TEST_CASE("if the UDP or TCP port is in use, the error identifies it and no sock
   const auto address = *endpoint::parse(lifering_test::own_host() + ":7946");
   const auto taken =
       base::open_port({address, is_tcp ? SOCK_STREAM : SOCK_DGRAM, "", is_tcp ? 1 : 0});
-  REQUIRE_FALSE(taken.error);
+  REQUIRE_FALSE(taken.error());
   std::unique_ptr<carrier> sockets;
   const auto found = ports.open(address.to_string(), sockets);
-  ::close(taken.value.descriptor);
+  ::close(taken->descriptor);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
   CHECK(found->text == "failed to listen on " + address.to_string() +

@@ -124,7 +124,7 @@ TEST_CASE(
 }
 
 TEST_CASE("opening the TCP transport directly, as a wrapper would, fails with invalid_option") {
-  CHECK(tcp_transport()->open({}, nullptr).error == errc::invalid_option);
+  CHECK(tcp_transport()->open({}, nullptr).error() == errc::invalid_option);
 }
 
 }  // namespace

@@ -17,7 +17,7 @@ namespace lifering_test::tenants::driver {
 namespace {
 
 bool eventually_holds(test_member& member, const std::string& key) {
-  return eventually([&] { return bool(member.keys->enter(key).value.guard); }, long_timeout);
+  return eventually([&] { return bool(member.keys->enter(key).value_or({}).guard); }, long_timeout);
 }
 
 /// A ring is published a moment before its members, and a member without a lease is in neither.
@@ -102,8 +102,9 @@ TEST_CASE("during a store outage a member stays ready and keeps its keys, but st
   const std::stop_token first = guard->stop_token();
   REQUIRE(eventually([&] { return a.report().available; }));
   here.store->stop();
-  CHECK(eventually(
-      [&] { return a.keys->enter("key", 10ms).message.find("is stopped") != std::string::npos; }));
+  CHECK(eventually([&] {
+    return a.keys->enter("key", 10ms).message().find("is stopped") != std::string::npos;
+  }));
   CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
   CHECK(eventually([&] { return a.metric("serving") == 0 && first.stop_requested(); }));
   CHECK(a.report().available);
@@ -144,15 +145,15 @@ TEST_CASE(
     if (held.key() == "code") throw std::system_error(full);
     if (held.key() == "no code") throw std::system_error(std::error_code());
     if (held.key() == "number") throw 7;
-    if (held.key() == "result") done({full, "the first report counts"});
+    if (held.key() == "result") done(lifering::failure(full, "the first report counts"));
     done();
     if (held.key() == "late") throw std::system_error(full);
   };
   test_member a(here, "a", {.acquire = acquire});
   for (const char* key : {"code", "result", "late"})
-    CHECK(a.keys->enter(key, long_timeout).error == full);
+    CHECK(a.keys->enter(key, long_timeout).error() == full);
   for (const char* key : {"no code", "number"})
-    CHECK(a.keys->enter(key, long_timeout).error == std::errc::io_error);
+    CHECK(a.keys->enter(key, long_timeout).error() == std::errc::io_error);
   CHECK(a.keys->status().acquired == 0);
 }
 
@@ -167,7 +168,7 @@ TEST_CASE("`release` is not called if the lease expires while `stop` is running"
     };
     test_member a(here, "a", handlers);
     REQUIRE(a.keys->enter("key", long_timeout));
-    const std::error_code error = a.member.leave(2s).error;
+    const std::error_code error = a.member.leave(2s).error();
     CHECK((error == errc::keys_lost || error == errc::timed_out));
     CHECK(!here.journal.contains("a release"));
     here.store->start();
@@ -245,7 +246,7 @@ TEST_CASE(
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, long_timeout));
   const auto moves = [&](test_member& from, test_member& to) {
     return eventually_holds(to, "key") && eventually([&] {
-             const auto holder = from.keys->enter("key").value.holder;
+             const auto holder = from.keys->enter("key").value_or({}).holder;
              return holder && holder->name == to.member.name();
            });
   };
@@ -330,10 +331,10 @@ TEST_CASE("a member that uses a copy of the lease store detects the mistake by q
   test_member a(here, "a", {});
   REQUIRE(eventually_holds(a, "key"));
   const auto head = here.store->get(group_in_store, {"head"}, long_timeout);
-  REQUIRE(head.value.size() == 1);
+  REQUIRE(head->size() == 1);
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
   REQUIRE(
-      here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, long_timeout));
+      here.store_of_next->write(group_in_store, {"head", "", head->front().value}, long_timeout));
   test_member b(here, "b", {});
   CHECK(eventually(
       [&] { return b.keys->status().error_message.find("different copies") != std::string::npos; },

@@ -37,9 +37,9 @@ TEST_CASE("leave() and await_agreement() wait for a key's guards and its release
   auto entered = a.keys->enter(key, long_timeout).or_throw();
   const tenure held = *entered.guard;
   auto gone = std::async(std::launch::async, [&] {
-    if (leaves) return a.member.leave(long_timeout).error;
+    if (leaves) return a.member.leave(long_timeout).error();
     a.member.drain();
-    return a.member.await_agreement(long_timeout).error;
+    return a.member.await_agreement(long_timeout).error();
   });
   CHECK(eventually([&] { return held.stop_token().stop_requested(); }, long_timeout));
   CHECK(eventually([&] { return a.keys->status().shards == 1; }, long_timeout));
@@ -52,7 +52,7 @@ TEST_CASE("leave() and await_agreement() wait for a key's guards and its release
   CHECK(!held.valid());
   CHECK(a.keys->enter(key, long_timeout).or_throw().holder->name == "b");
   lifering::guard taken;
-  CHECK(eventually([&] { return bool(taken = std::move(b.keys->enter(key).value.guard)); },
+  CHECK(eventually([&] { return bool(taken = b.keys->enter(key).value_or({}).guard); },
                    long_timeout));
   CHECK(taken->fencing_token() > held.fencing_token());
   CHECK(here.journal.lines() == lines{"a acquire", "a release", "b acquire"});
@@ -63,9 +63,9 @@ TEST_CASE(
   world here;
   here.store->stop();
   test_member a(here, "a", here.handlers_of("a"));
-  CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
+  CHECK(a.keys->enter("key", 0ms).error() == errc::unreachable);
   CHECK(!a.report().available);
-  const std::string timed_out = a.keys->wait_balanced(0ms).message;
+  const std::string timed_out = a.keys->wait_balanced(0ms).message();
   CHECK(timed_out.starts_with("timed out waiting for shards to rebalance"));
   CHECK(timed_out.find(". This member is not serving: ") != std::string::npos);
   here.store->start();
@@ -74,14 +74,14 @@ TEST_CASE(
   REQUIRE(a.keys->enter("key", long_timeout));
   SECTION("by leave()") {
     CHECK(a.member.leave(long_timeout));
-    CHECK(a.keys->enter("key", long_timeout).error == errc::stopped);
-    CHECK(a.keys->wait_balanced(long_timeout).error == errc::stopped);
+    CHECK(a.keys->enter("key", long_timeout).error() == errc::stopped);
+    CHECK(a.keys->wait_balanced(long_timeout).error() == errc::stopped);
   }
   SECTION("by stop()") {
     a.member.stop();
     CHECK(eventually([&] { return a.keys->status().released == 1; }));
     lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It leaves immediately.
-    CHECK(late.enter("key", long_timeout).error == errc::stopped);
+    CHECK(late.enter("key", long_timeout).error() == errc::stopped);
     CHECK(lifering::extension(a.member).component_reports().at("late").available);
   }
   SECTION("by the destructor") {
@@ -127,8 +127,8 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   for (int i = 0; i < 20; ++i)
     CHECK(a.keys->keep_active("blocks " + std::to_string(i)));
   CHECK(a.keys->enter("quick", long_timeout));
-  CHECK(a.keys->enter("throws", long_timeout).message == "no database");
-  CHECK(a.keys->enter("forgets", long_timeout).error == errc::canceled);
+  CHECK(a.keys->enter("throws", long_timeout).message() == "no database");
+  CHECK(a.keys->enter("forgets", long_timeout).error() == errc::canceled);
   CHECK(a.keys->keep_active("later"));
   const auto done = deferred.get_future().get();
   CHECK(!a.keys->enter("later", 10ms));
@@ -148,7 +148,7 @@ using entry_result = lifering::result<lifering::entry>;
 auto recording_error(std::future<std::error_code>& ended) {
   std::promise<std::error_code> promise;
   ended = promise.get_future();
-  return [promise = std::move(promise)](auto got) mutable { promise.set_value(got.error); };
+  return [promise = std::move(promise)](auto got) mutable { promise.set_value(got.error()); };
 }
 
 bool is_ready(const std::future<std::error_code>& ended, std::chrono::milliseconds within) {
@@ -169,7 +169,7 @@ TEST_CASE(
         const auto ran_on = std::make_shared<std::atomic<std::thread::id>>();
         const std::size_t before = lifering_test::allocations;
         a.keys->enter(key, [ran_on, large_capture](entry_result got) {
-          if (got.value.guard && large_capture[0] == 0) *ran_on = std::this_thread::get_id();
+          if (got && got->guard && large_capture[0] == 0) *ran_on = std::this_thread::get_id();
         });
         return lifering_test::allocations == before && *ran_on == std::this_thread::get_id();
       },
@@ -199,12 +199,12 @@ TEST_CASE("a canceled call no longer counts against the limit of waiting calls")
   std::vector<lifering::pending_call> calls;
   for (int i = 0; i < 65536; ++i) {
     calls.push_back(a.keys->enter(
-        "key", 1h, [&](entry_result got) { canceled += got.error == errc::canceled; }));
+        "key", 1h, [&](entry_result got) { canceled += got.error() == errc::canceled; }));
   }
-  CHECK(a.keys->enter("key", 0ms).error == errc::busy);
+  CHECK(a.keys->enter("key", 0ms).error() == errc::busy);
   calls.front().cancel();
   calls.front().cancel();
-  CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
+  CHECK(a.keys->enter("key", 0ms).error() == errc::unreachable);
   a.keys.reset();
   CHECK(canceled == 1);
 }
@@ -279,7 +279,7 @@ TEST_CASE(
     test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
     REQUIRE(a.keys->enter("acme", long_timeout));
     CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
-    const std::error_code error = a.member.leave(2s).error;
+    const std::error_code error = a.member.leave(2s).error();
     CHECK((error == errc::keys_lost || error == errc::timed_out));
     const bool is_stuck = eventually([&] {
       return a.keys->status().active_keys == 0 || here.log.contains("\"acme\" is stuck");
@@ -389,10 +389,10 @@ TEST_CASE("an invalid key returns an error instead of throwing, since it comes f
   const std::string key(size, 'k');
   world here;
   test_member a(here, "a", {});
-  CHECK(a.keys->enter(key).error == code);
-  CHECK(a.keys->enter(key).message.size() < 200);
-  CHECK(a.keys->keep_active(key).error == code);
-  CHECK(a.keys->deactivate(key).error == code);
+  CHECK(a.keys->enter(key).error() == code);
+  CHECK(a.keys->enter(key).message().size() < 200);
+  CHECK(a.keys->keep_active(key).error() == code);
+  CHECK(a.keys->deactivate(key).error() == code);
   CHECK(a.keys->keep_active(std::string(65535, 'k')));
 }
 

@@ -77,17 +77,20 @@ lifering::result<std::string> call(lifering::lease_store& store, const std::stri
   const std::chrono::seconds timeout(std::stoi(lifering_test::variable("CALL_TIMEOUT", "60")));
   if (command == "put") {
     const auto written = store.write("test", {words.at(0), words.at(1), words.at(2)}, timeout);
-    return {written, written.value.value_or("rejected")};
+    if (!written) return lifering::failure(written);
+    return written->value_or("rejected");
   }
   if (command == "erase") {
     const auto erased = store.erase("test", words.at(0), words.at(1), timeout);
-    return {erased, erased.value ? "erased" : "rejected"};
+    if (!erased) return lifering::failure(erased);
+    return *erased ? "erased" : "rejected";
   }
   const auto found =
       command == "get" ? store.get("test", words, timeout) : store.list("test", timeout);
-  for (const lifering::lease_record& each : found.value)
+  if (!found) return lifering::failure(found);
+  for (const lifering::lease_record& each : *found)
     text += '(' + each.key + ',' + each.version + ',' + each.value + ')';
-  return {found, text};
+  return text;
 }
 
 void freeze(bool is_frozen) {
@@ -132,17 +135,17 @@ int main(int argc, char** argv) try {
     } else if (command == "write") {
       const auto now = std::chrono::steady_clock::now().time_since_epoch().count();
       const auto written = store->write("test", {std::to_string(now), "", "value"}, 1s);
-      std::cout << (written && !written.value ? "rejected" : to_string(written));
-      code = written.error;
+      std::cout << (written && !*written ? "rejected" : to_string(written));
+      code = written.error();
     } else if (command == "code") {
       std::cout << code.message();
     } else if (command == "list" || command == "get" || command == "put" || command == "erase") {
       const auto outcome = call(*store, command);
-      std::cout << (outcome ? outcome.value : outcome.message);
-      code = outcome.error;
+      std::cout << (outcome ? *outcome : outcome.message());
+      code = outcome.error();
     } else if (command == "count") {
       const auto all = store->list("test", 1s);
-      std::cout << (all ? std::to_string(all.value.size()) : all.message);
+      std::cout << (all ? std::to_string(all->size()) : all.message());
     } else if (command == "enter") {
       if (!lasting) lasting.emplace(address);
       std::cout << lasting->keys->enter("key", 120s).or_throw().guard->fencing_token();

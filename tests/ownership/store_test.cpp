@@ -38,42 +38,42 @@ struct flawed_store final : lifering::lease_store {
   records list(const std::string& group, milliseconds timeout) override {
     before(group, timeout);
     records all = inner.list(group, timeout);
-    if (has == flaw::one_page && all.value.size() > 100) all.value.resize(100);
-    if (has == flaw::torn_list && all.value.size() == 3) all.value[0].value = "-1";
-    if (has == flaw::wrong_results) all.value.emplace_back();
+    if (has == flaw::one_page && all->size() > 100) all->resize(100);
+    if (has == flaw::torn_list && all->size() == 3) all->front().value = "-1";
+    if (has == flaw::wrong_results) all->emplace_back();
     return all;
   }
   records get(const std::string& group, const std::vector<std::string>& keys,
               milliseconds timeout) override {
     before(group, timeout);
     records found = inner.get(group, keys, timeout);
-    if (has == flaw::wrong_results) found.value.emplace_back();
+    if (has == flaw::wrong_results) found->emplace_back();
     return found;
   }
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            milliseconds timeout) override {
     before(group, timeout);
-    if (rejects_writes) return {};
+    if (rejects_writes) return std::nullopt;
     if (has == flaw::split_erase) std::this_thread::sleep_for(round_trip);
     auto written = inner.write(group, record, timeout);
     const bool creates = record.version.empty();
-    if (has == flaw::old_version && !creates) written.value = record.version;
-    if (has == flaw::wrong_results && written.value) return {};
-    if (has == flaw::wrong_results || (has == flaw::double_create && creates && !written.value))
-      written.value.emplace("made up");
+    if (has == flaw::old_version && !creates) *written = record.version;
+    if (has == flaw::wrong_results && *written) return std::nullopt;
+    if (has == flaw::wrong_results || (has == flaw::double_create && creates && !*written))
+      written->emplace("made up");
     return written;
   }
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      milliseconds timeout) override {
     before(group, timeout);
-    if (rejects_next_erase.exchange(false)) return {};
+    if (rejects_next_erase.exchange(false)) return false;
     const records now = inner.get(group, {key}, timeout);
-    if (has == flaw::split_erase && !now.value.empty() && now.value[0].version == version) {
+    if (has == flaw::split_erase && !now->empty() && now->front().version == version) {
       std::this_thread::sleep_for(round_trip);
       const records later = inner.get(group, {key}, timeout);
-      if (!later.value.empty()) return inner.erase(group, key, later.value[0].version, timeout);
+      if (!later->empty()) return inner.erase(group, key, later->front().version, timeout);
     }
-    return {{}, inner.erase(group, key, version, timeout).value != (has == flaw::wrong_results)};
+    return inner.erase(group, key, version, timeout).value() != (has == flaw::wrong_results);
   }
 
   static constexpr std::chrono::microseconds round_trip{200};
@@ -99,7 +99,7 @@ TEST_CASE("the in-memory store passes the conformance test, and flawed stores fa
   }
   store->stop();
   CHECK(check_lease_store([&] { return store->connect(); }).at(0).ends_with("is stopped"));
-  CHECK(store->list("group", long_timeout).error == errc::unreachable);
+  CHECK(store->list("group", long_timeout).error() == errc::unreachable);
 }
 
 TEST_CASE("the conformance test detects a wrong result from any single store call") {
@@ -152,11 +152,12 @@ TEST_CASE("the file store passes the conformance test, and leaves no old files",
     CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
     CHECK(lifering::file_lease_store(path)
               ->list(group.path().filename(), long_timeout)
-              .value.empty());
+              .value()
+              .empty());
   }
   CHECK(thrown_by([] { return lifering::file_lease_store(""); }) == errc::invalid_option);
   const auto failed = lifering::file_lease_store("/dev/null/leases")->list("g", 1s);
-  CHECK_THAT(failed.message, Catch::Matchers::ContainsSubstring("cannot use /dev/null/leases"));
+  CHECK_THAT(failed.message(), Catch::Matchers::ContainsSubstring("cannot use /dev/null/leases"));
 }
 
 TEST_CASE(
@@ -173,7 +174,7 @@ TEST_CASE(
   CHECK(lifering::file_lease_store(directory.path)->list("group", long_timeout).or_throw().size() ==
         2);
   std::ofstream(group / "current.9.second") << "";
-  CHECK(store->list("group", 1ms).error == errc::timed_out);
+  CHECK(store->list("group", 1ms).error() == errc::timed_out);
 }
 
 TEST_CASE("the file store reports an unreadable directory, and leaves no temporary files") {
@@ -182,12 +183,13 @@ TEST_CASE("the file store reports an unreadable directory, and leaves no tempora
   const auto store = lifering::file_lease_store(directory.path);
   const auto names_the_cause = [&](const char* group, std::errc cause) {
     const auto listed = store->list(group, long_timeout);
-    return listed.error == cause && listed.message.starts_with("cannot use " + (directory / group));
+    return listed.error() == cause &&
+           listed.message().starts_with("cannot use " + (directory / group));
   };
   std::ofstream(directory / "file") << "";
   CHECK(names_the_cause("file", std::errc::not_a_directory));
   fs::create_directories(directory / "group/records.1.a");
-  CHECK(store->list("group", 1ms).error == errc::timed_out);
+  CHECK(store->list("group", 1ms).error() == errc::timed_out);
   CHECK(std::distance(fs::directory_iterator(directory.path), {}) == 2);
   std::ofstream(directory / "group/current.1.a") << "";
   CHECK(names_the_cause("group", std::errc::is_a_directory));

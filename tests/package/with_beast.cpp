@@ -26,7 +26,7 @@ asio::awaitable<bool> handle(lifering::cluster& member) {
   lifering::cache_node caches(member);
   lifering::cache echo(caches, "echo", [](const std::string& key) { return key; });
   const auto got = co_await lifering::async_get(echo, "key", timeout, asio::use_awaitable);
-  if (got.value != "key") co_return false;
+  if (*got != "key") co_return false;
 #endif
   const auto left = co_await lifering::async_leave(member, timeout, asio::use_awaitable);
   co_return left&& request["Owner"] == "a";

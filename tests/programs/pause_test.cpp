@@ -24,7 +24,7 @@ TEST_CASE(
   await_agreement(all, 4);
   check_events(all, "n1", {"joined", "failed", "joined"});
   check_only_joins(all, {"n1"});
-  CHECK(sleeper.changes_of("n1") == agent::words{"evicted"});
+  CHECK(sleeper.changes_of("n1") == agent::words{"declared_failed"});
 }
 
 TEST_CASE("a member that is replaced while it is paused waits for its name when it resumes",

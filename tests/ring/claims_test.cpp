@@ -205,7 +205,7 @@ TEST_CASE("claims are accepted up to each limit, and rejected with an error mess
     const std::vector<ring_node> nodes{{.name = "a", .claims = row.first}};
     const auto found = placement_options::slots(10).validate(nodes);
     CHECK((found ? found->text : "") == (row.second.empty() ? "" : "\"a\" " + row.second));
-    CHECK(ring_test::thrown_by([&] { ring_with(nodes); }).error ==
+    CHECK(ring_test::thrown_by([&] { ring_with(nodes); }).error() ==
           (row.second.empty() ? std::error_code{} : errc::invalid_claim));
   }
 }
@@ -213,7 +213,7 @@ TEST_CASE("claims are accepted up to each limit, and rejected with an error mess
 TEST_CASE("the classic placement rejects pins and dedicated nodes", "[ring][claims]") {
   for (const ring_claims& claims : {ring_claims{.pins = {{"k", 0}}}, {.dedicated = true}}) {
     hash_ring ring(placement_options::classic());
-    CHECK(ring_test::thrown_by([&] { ring.add({.name = "a", .claims = claims}); }).error ==
+    CHECK(ring_test::thrown_by([&] { ring.add({.name = "a", .claims = claims}); }).error() ==
           errc::invalid_placement);
   }
 }

@@ -73,8 +73,8 @@ TEST_CASE("an invalid change throws and leaves the ring unchanged", "[ring][clas
   const auto before = ring.snapshot();
   const auto check_rejected = [](auto change, errc code, const std::string& message) {
     const auto thrown = thrown_by(change);
-    CHECK(thrown.error == code);
-    CHECK_THAT(thrown.message, Catch::Matchers::ContainsSubstring(message));
+    CHECK(thrown.error() == code);
+    CHECK_THAT(thrown.message(), Catch::Matchers::ContainsSubstring(message));
   };
   check_rejected([&] { ring.add({""}); }, errc::empty_name,
                  "name is empty: expected 1 to 255 bytes");
@@ -108,14 +108,14 @@ TEST_CASE("a change that would exceed the maximum number of points is rejected",
   for (int i = 0; i < 11; ++i) {
     heavy.push_back({"n" + std::to_string(i), weight_of(100'000)});
   }
-  CHECK(thrown_by([&] { ring.assign(heavy); }).error == errc::too_many_points);
+  CHECK(thrown_by([&] { ring.assign(heavy); }).error() == errc::too_many_points);
   CHECK(ring.size() == 0);
 }
 
 TEST_CASE("a ring with an invalid placement can't be constructed", "[ring][classic]") {
   CHECK(thrown_by([] {
           hash_ring{placement_options{.kind = lifering::placement_kind::classic, .label = "x"}};
-        }).error == errc::invalid_placement);
+        }).error() == errc::invalid_placement);
 }
 
 TEST_CASE("every value type of the ring can be printed", "[ring]") {

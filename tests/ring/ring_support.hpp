@@ -24,7 +24,7 @@ inline lifering::result<> thrown_by(auto call) try {
   call();
   return {};
 } catch (const std::system_error& error) {
-  return {error.code(), error.what()};
+  return lifering::failure(error.code(), error.what());
 }
 
 /// What `std::cout << value` prints.

@@ -193,7 +193,7 @@ TEST_CASE("members on other hosts never learn of a member on loopback, regardles
   CHECK(cluster.count(0, event_kind::joined, "local") == (local_first ? 1 : 0));
   CHECK(cluster.machine(0).view_digest() == cluster.machine(1).view_digest());
   CHECK(cluster.machine(local).connectivity() ==
-        (local_first ? connectivity::refused : connectivity::alone));
+        (local_first ? connectivity::rejected : connectivity::alone));
   const auto reports = cluster.machine(local).seed_reports();
   const auto report =
       std::ranges::find(reports, cluster.at(0).address.to_string(), &seed_report::seed);

@@ -40,7 +40,7 @@ TEST_CASE("a rejected member follows the cluster's view, and joins once its addr
   cluster.run_for(20s);
   REQUIRE(cluster.at(4).completions.size() == 1);
   CHECK(cluster.at(4).completions.front().error == errc::invalid_address);
-  CHECK(cluster.machine(4).connectivity() == connectivity::refused);
+  CHECK(cluster.machine(4).connectivity() == connectivity::rejected);
   CHECK(cluster.machine(4).is_rejected());
   const auto agrees = [&] {
     return cluster.machine(4).view_digest() == cluster.machine(0).view_digest();
@@ -150,5 +150,5 @@ TEST_CASE(
   REQUIRE(cluster.run_until([&] { return cluster.everywhere("m2", member_state::failed); }, 15s));
   cluster.run_for(120s);
   CHECK(cluster.count(0, event_kind::joined, "m2") == 1);
-  CHECK(cluster.machine(1).connectivity() == connectivity::refused);
+  CHECK(cluster.machine(1).connectivity() == connectivity::rejected);
 }

@@ -16,7 +16,7 @@ struct health_fixture {
   void end_requests(int count, std::error_code error, const std::string& key = "") {
     for (int i = 0; i < count; ++i) {
       member.requests().record(operation::change, key.empty() ? std::to_string(++last_key) : key,
-                               {error, "why"}, 3ms, now);
+                               error ? failure(error, "why") : result<>(), 3ms, now);
     }
   }
   health::report report() { return member.evaluate(current, now); }
@@ -103,9 +103,9 @@ TEST_CASE(
 TEST_CASE("the metrics count requests by operation and result, with a latency histogram") {
   request_stats stats;
   stats.record(operation::read, "a", {}, 1ms, {});
-  stats.record(operation::change, "a", {errc::busy}, 1001us, {});
-  stats.record(operation::change, "a", {make_error_code(std::errc::not_supported)}, 20s, {});
-  stats.record(operation::erase, "a", {errc::internal_error}, 0s, {});
+  stats.record(operation::change, "a", lifering::failure(errc::busy), 1001us, {});
+  stats.record(operation::change, "a", lifering::failure(std::errc::not_supported), 20s, {});
+  stats.record(operation::erase, "a", lifering::failure(errc::internal_error), 0s, {});
   std::vector<metric> all;
   stats.add_metrics("carts", all);
   std::map<std::string, double> values;

@@ -77,7 +77,7 @@ struct holder_fixture {
     holder::need next = machine->begin(std::move(batch), now);
     if (next == holder::need::load) {
       ++loads;
-      next = machine->loaded({{}, store.load(machine->query())}, now);
+      next = machine->loaded(store.load(machine->query()), now);
     }
     return next == holder::need::save;
   }
@@ -87,7 +87,7 @@ struct holder_fixture {
       written_bytes = write.is_state_unchanged ? 0 : write.state.size();
       for (const stored_response& each : write.responses)
         written_bytes += each.name.size() + each.bytes.size();
-      machine->saved({{}, store.save(write)}, now);
+      machine->saved(store.save(write), now);
     }
     return machine->replies();
   }
@@ -167,8 +167,8 @@ TEST_CASE("a change that was not applied leaves its idempotency key unused") {
 TEST_CASE("a duplicate of a rejected request gets the rejection, even if it would now succeed") {
   struct upgraded final : tenant {
     explicit upgraded(std::string_view) {}
-    result<std::string> change(std::string_view) override { return {{}, "accepted"}; }
-    result<std::string> read(std::string_view) const override { return {}; }
+    result<std::string> change(std::string_view) override { return "accepted"; }
+    result<std::string> read(std::string_view) const override { return ""; }
     std::string encode() const override { return "changed"; }
   };
   holder_fixture at;
@@ -219,7 +219,7 @@ TEST_CASE("a rejection with code 0 or a lifering::errc is an internal error, and
       if (request == "own enum") return reject(first_enumerator, "no");
       if (request == "no message") return reject(first_enumerator, "");
       if (request == "lifering::errc") return reject(errc::busy, "no");
-      return {{}, text};
+      return text;
     }
     std::string encode() const override { return text; }
     std::string text;
@@ -231,11 +231,11 @@ TEST_CASE("a rejection with code 0 or a lifering::errc is an internal error, and
   at.make = make_tenant<careless>;
   for (const request& each : {at.change(mistake, "k"), at.reading(mistake)}) {
     const result<std::string> got = result_of(at.run({each})[0], {});
-    CHECK(got.error == errc::internal_error);
-    CHECK(got.message ==
+    CHECK(got.error() == errc::internal_error);
+    CHECK(got.message() ==
           "a method of tenant \"acme\" rejected a request with an invalid error code (zero or a "
           "lifering::errc): " +
-              std::string(mistake == "no message" ? "" : "no"));
+              (mistake == "no message" ? to_string(errc::internal_error) : "no"));
     CHECK(at.has_notice(holder::notice::kind::tenant_error));
   }
   CHECK(at.apply("a", "k").text == "a");  // The state is unchanged, and the key is unused.
@@ -246,9 +246,9 @@ TEST_CASE("a rejection with code 0 or a lifering::errc is an internal error, and
 TEST_CASE("the response to a read is limited to max_state_size plus max_request_size") {
   struct talker final : tenant {
     explicit talker(std::string_view) {}
-    result<std::string> change(std::string_view) override { return {}; }
+    result<std::string> change(std::string_view) override { return ""; }
     result<std::string> read(std::string_view size) const override {
-      return {{}, std::string(std::stoul(std::string(size)), 'x')};
+      return std::string(std::stoul(std::string(size)), 'x');
     }
     std::string encode() const override { return ""; }
   };
@@ -273,9 +273,9 @@ TEST_CASE("a request is marked as possibly applied only if its save may have suc
     at.machine->saved(saved, {at.now.clocks, is_held});
     return at.machine->replies().at(0).may_be_applied;
   };
-  CHECK(is_uncertain_after({{errc::timed_out, "silence"}, {}}, true));
-  CHECK_FALSE(is_uncertain_after({{}, false}, true));
-  CHECK(is_uncertain_after({{}, true}, false));
+  CHECK(is_uncertain_after(lifering::failure(errc::timed_out, "silence"), true));
+  CHECK_FALSE(is_uncertain_after(false, true));
+  CHECK(is_uncertain_after(true, false));
 }
 
 TEST_CASE("a state that exceeds a lowered limit can be read, but can't grow") {
@@ -427,10 +427,8 @@ TEST_CASE("a batch of slow changes is saved after 50 ms, and no change starts af
   static std::uint64_t clock = 0;
   struct slow final : tenant {
     explicit slow(std::string_view) {}
-    result<std::string> change(std::string_view) override {
-      return {{}, std::to_string(clock += 20)};
-    }
-    result<std::string> read(std::string_view) const override { return {{}, ""}; }
+    result<std::string> change(std::string_view) override { return std::to_string(clock += 20); }
+    result<std::string> read(std::string_view) const override { return ""; }
     std::string encode() const override { return "slow"; }
   };
   holder_fixture at;
@@ -502,7 +500,7 @@ TEST_CASE("a member serves tenants only if the state store has the expected clus
   const auto open = [&](const state_group& found, result<std::string> group_id) {
     return store.opened(found, store.must_compare(found) ? std::optional(group_id) : std::nullopt);
   };
-  const result<std::string> five{{}, "5"}, timed_out{{errc::timed_out, "silence"}, {}};
+  const result<std::string> five = "5", timed_out = lifering::failure(errc::timed_out, "silence");
   CHECK(store.abstains());
   open({"shop", 5}, timed_out);
   CHECK(store.error_message().ends_with("store id from the lease store: silence"));
@@ -519,7 +517,7 @@ TEST_CASE("a member serves tenants only if the state store has the expected clus
   store.note_lease_store_rollback();
   CHECK_FALSE(open({"shop", 5, 1}, timed_out));
   CHECK_FALSE(store.abstains());
-  open({"shop", 5, 1}, {{}, "6"});
+  open({"shop", 5, 1}, "6");
   CHECK(store.abstains());
 }
 
@@ -528,7 +526,7 @@ TEST_CASE(
     "time") {
   store_health store("shop");
   const auto check_at = [&](base::duration time) {
-    store.opened({"shop", 5}, result<std::string>{{}, "5"});
+    store.opened({"shop", 5}, "5");
     store.checked(base::time_point(time), "");
   };
   check_at(1s);
@@ -550,14 +548,14 @@ TEST_CASE(
   CHECK(store.id_to_register({"shop", 6}, {}, false) == "");
 
   // Waiting for the join is not an error.
-  store.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
-  store.opened({"shop", 6}, result<std::string>{});
+  store.opened({"shop", 6}, lifering::failure(errc::timed_out, "silence"));
+  store.opened({"shop", 6}, "");
   CHECK(store.abstains());
   CHECK(store.error_message() == "");
   CHECK(store.pause(false, 0ms) == store_health::retry_interval);
 
-  store.opened({"shop", 6}, result<std::string>{{}, "5"});
-  store.opened({"shop", 6}, result<std::string>{{errc::timed_out, "silence"}, {}});
+  store.opened({"shop", 6}, "5");
+  store.opened({"shop", 6}, lifering::failure(errc::timed_out, "silence"));
   CHECK(store.group_id() == "5");
   CHECK(store.id_to_register({"shop", 6}, {}, true) == "5");
 }
@@ -574,7 +572,7 @@ TEST_CASE(
 
 TEST_CASE("cleanup of expired data runs a fifth of the time, but never pauses for more than 2 s") {
   store_health store("shop");
-  store.opened({"shop", 5}, result<std::string>{{}, "5"});
+  store.opened({"shop", 5}, "5");
   CHECK(store.pause(false, 10ms) == 2s);
   CHECK(store.pause(true, 10ms) == 40ms);
   CHECK(store.pause(true, 3s) == 2s);
@@ -582,7 +580,7 @@ TEST_CASE("cleanup of expired data runs a fifth of the time, but never pauses fo
 
 TEST_CASE("a member hands off its tenants only while the store fails for it but works for a peer") {
   store_health store("shop");
-  store.opened({"shop", 5}, result<std::string>{{}, "5"});
+  store.opened({"shop", 5}, "5");
   const auto at = [](milliseconds time) { return time_point(time); };
   store.checked(at(8s), "");
   CHECK(store.works(at(10s)));
@@ -655,7 +653,7 @@ TEST_CASE(
     return std::pair(made.type, made.text);
   };
   const location here{true}, there{false, "b", "10.0.0.2:9946"};
-  const location nowhere{.error = {errc::timed_out, "no lease"}};
+  const location nowhere{.error = lifering::failure(errc::timed_out, "no lease")};
   const serving_state misconfigured{false, false, "wrong store"};
   using enum reply_type;
   using expected = std::pair<reply_type, std::string>;
@@ -667,7 +665,8 @@ TEST_CASE(
   CHECK(reply_to({false, "b"}, {}).second.starts_with("member \"b\" holds the tenant but has not"));
   CHECK(reply_to(nowhere, {}) == expected(retry, "no lease"));
   CHECK(reply_to(nowhere, misconfigured) == expected(retry, "wrong store"));
-  CHECK(reply_to({.error = {errc::stopped, "left"}}, {}) == expected(stopped, "left"));
+  CHECK(reply_to({.error = lifering::failure(errc::stopped, "left")}, {}) ==
+        expected(stopped, "left"));
 }
 
 const tenants_options defaults;
@@ -691,7 +690,7 @@ std::string attempts_for(const reply& local, const std::optional<reply>& remote,
     if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
   const result<std::string>& outcome = calls.out().results[0].outcome;
-  return text + (outcome ? outcome.value : outcome.message.substr(outcome.message.find(": ") + 2));
+  return text + (outcome ? *outcome : outcome.message().substr(outcome.message().find(": ") + 2));
 }
 
 TEST_CASE(
@@ -769,8 +768,8 @@ TEST_CASE(
   from_b({reply_type::busy, "it is overloaded"});
   calls.advance(time_point(14s));
   CHECK(calls.out().attempts.empty());
-  CHECK(calls.out().results.at(0).outcome.error == expected);
-  CHECK(calls.out().results.at(0).outcome.message.ends_with("because it is overloaded"));
+  CHECK(calls.out().results.at(0).outcome.error() == expected);
+  CHECK(calls.out().results.at(0).outcome.message().ends_with("because it is overloaded"));
 }
 
 TEST_CASE(
@@ -787,7 +786,7 @@ TEST_CASE(
   const bool is_applied = GENERATE(true, false);
   calls.handle_reply(1, "", {is_applied ? reply_type::succeeded : reply_type::retry},
                      time_point(10s));
-  CHECK(calls.out().results.at(0).outcome.error == (is_applied ? std::error_code() : errc::busy));
+  CHECK(calls.out().results.at(0).outcome.error() == (is_applied ? std::error_code() : errc::busy));
   CHECK(calls.out().results.at(0).latency == 10s);
 }
 
@@ -798,7 +797,7 @@ TEST_CASE(
     caller calls(1, defaults);
     calls.begin({operation::change, "acme"}, timeout, {});
     CHECK(calls.out().attempts.empty());
-    CHECK(calls.out().results.at(0).outcome.error == errc::timed_out);
+    CHECK(calls.out().results.at(0).outcome.error() == errc::timed_out);
   }
   caller calls(1, defaults);
   calls.begin({operation::change, "acme"}, milliseconds::max(), time_point(1s));
@@ -817,7 +816,7 @@ TEST_CASE("a request that expires at its holder just before its deadline is not 
                      time_point(is_late ? 620ms : 619ms));
   calls.advance(time_point(640ms));
   CHECK(calls.out().attempts.empty() == is_late);
-  CHECK(calls.out().results.at(0).outcome.error == errc::timed_out);
+  CHECK(calls.out().results.at(0).outcome.error() == errc::timed_out);
 }
 
 TEST_CASE("each final reply maps to its documented error code") {
@@ -828,7 +827,7 @@ TEST_CASE("each final reply maps to its documented error code") {
       {reply_type::forgotten, errc::not_found},
       {reply_type::key_reused, errc::idempotency_key_reused}};
   for (const auto& [type, code] : cases)
-    CHECK(result_of({type, "why"}, {}).error == code);
+    CHECK(result_of({type, "why"}, {}).error() == code);
 }
 
 TEST_CASE(
@@ -836,7 +835,7 @@ TEST_CASE(
   const std::array listed{&std::iostream_category()};
   const auto received = [&](std::error_code sent) {
     const reply made{.type = reply_type::rejected, .code = {sent.value(), sent.category().name()}};
-    const std::error_code got = result_of(made, listed).error;
+    const std::error_code got = result_of(made, listed).error();
     CHECK(tenants::is_rejection(got));
     return got;
   };
@@ -858,7 +857,7 @@ TEST_CASE(
   const auto rejection_for = [&](const std::string& key) {
     calls.out() = {};
     calls.begin({operation::read, key}, 1s, {});
-    return calls.out().results.empty() ? "" : calls.out().results[0].outcome.message;
+    return calls.out().results.empty() ? "" : calls.out().results[0].outcome.message();
   };
   CHECK(rejection_for("acme") + rejection_for("acme") == "");
   CHECK(
@@ -869,7 +868,7 @@ TEST_CASE(
   CHECK(rejection_for("new") ==
         "too many pending requests for all tenants combined (max_queue_size is 2048 bytes); retry "
         "later");
-  calls.end(1, {}, {});
+  calls.end(1, "", {});
   CHECK(rejection_for("acme") == "");
 }
 
@@ -926,7 +925,7 @@ TEST_CASE(
     if (calls.out().results.empty() && calls.out().attempts.empty()) now = calls.next_deadline();
   }
   CHECK(current == (crashes ? 13 : 20));
-  if (crashes) CHECK(calls.out().results.at(0).outcome.error == errc::unreachable);
+  if (crashes) CHECK(calls.out().results.at(0).outcome.error() == errc::unreachable);
 }
 
 }  // namespace

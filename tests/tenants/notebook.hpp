@@ -19,13 +19,13 @@ struct notebook final : lifering::tenant {
     text += request;
     if (request == "throw") throw std::runtime_error("as you wish");
     if (request == "reject") return reject(std::errc::invalid_argument, "no, thanks");
-    if (request == "mute") return {};
-    return {{}, request == "talk" ? std::string(100'000, 'x') : std::to_string(text.size())};
+    if (request == "mute") return "";
+    return request == "talk" ? std::string(100'000, 'x') : std::to_string(text.size());
   }
   lifering::result<std::string> read(std::string_view request) const override {
     if (request == "throw") throw 42;
     if (request == "decline") return reject(std::errc::permission_denied, "not now");
-    return {{}, text};
+    return text;
   }
   std::string encode() const override {
     if (text.ends_with("spoil")) throw std::runtime_error("can't encode");

@@ -31,9 +31,9 @@ class cart final : public lifering::tenant {
   lifering::result<std::string> change(std::string_view product) override {
     const long quantity = ++quantities_[std::string(product)];
     if (product == "trouble") return reject(std::errc::invalid_argument, "we don't sell trouble");
-    return {{}, std::to_string(quantity)};
+    return std::to_string(quantity);
   }
-  lifering::result<std::string> read(std::string_view) const override { return {{}, encode()}; }
+  lifering::result<std::string> read(std::string_view) const override { return encode(); }
   std::string encode() const override {
     std::string lines;
     for (const auto& [product, quantity] : quantities_)
@@ -84,7 +84,7 @@ int main(int, char** arguments) try {
     const std::string tenant = evhttp_request_get_uri(in) + 1;
     const auto reply = [in](int status, auto text) { post([=] { respond(in, status, text); }); };   // +
     const auto done = [reply](const lifering::result<std::string>& response) {                        // +
-      reply(response ? 200 : 503, response ? response.value : response.message);                            // +
+      reply(response ? 200 : 503, response ? *response : response.message());                            // +
     };                                                                                              // +
     const char* key = evhttp_find_header(evhttp_request_get_input_headers(in), "Idempotency-Key");  // +
     if (evhttp_request_get_command(in) == EVHTTP_REQ_GET) carts.read(tenant, "", done);             // +

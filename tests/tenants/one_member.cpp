@@ -13,10 +13,8 @@ struct document final : lifering::tenant {
   explicit document(std::string_view stored) : text(stored) {
     if (!text.empty() && text[0] != '{') throw std::runtime_error("this is no JSON");
   }
-  lifering::result<std::string> change(std::string_view request) override {
-    return {{}, text = request};
-  }
-  lifering::result<std::string> read(std::string_view) const override { return {{}, text}; }
+  lifering::result<std::string> change(std::string_view request) override { return text = request; }
+  lifering::result<std::string> read(std::string_view) const override { return text; }
   std::string encode() const override { return text; }
   std::string text;
 };
@@ -31,9 +29,12 @@ int main(int, char** argv) {
                     make_tenant<document>, {.lease = std::chrono::seconds(1)});
   const request_options options{.timeout = std::chrono::seconds(1)};
   for (std::string verb, key, rest; std::getline(std::cin >> verb >> key, rest);) {
-    const auto done = verb == "read"  ? documents.read(key, "", options)
-                      : verb == "set" ? documents.change(key, rest.substr(1), options)
-                                      : result<std::string>{documents.erase(key, options), ""};
-    std::cout << (done ? done.value : done.message) << std::endl;
+    if (verb != "read" && verb != "set") {
+      std::cout << documents.erase(key, options).message() << std::endl;
+      continue;
+    }
+    const auto done = verb == "read" ? documents.read(key, "", options)
+                                     : documents.change(key, rest.substr(1), options);
+    std::cout << (done ? *done : done.message()) << std::endl;
   }
 }

@@ -84,10 +84,10 @@ TEST_CASE("the default port is the gossip port plus 2000, and a bind error ident
 TEST_CASE("large requests and responses are delivered, and a hung read delays no other tenant") {
   struct sleeper final : tenant {
     explicit sleeper(std::shared_future<void> given) : woken(std::move(given)) {}
-    result<std::string> change(std::string_view) override { return {{}, ""}; }
+    result<std::string> change(std::string_view) override { return ""; }
     result<std::string> read(std::string_view) const override {
       woken.wait();
-      return {{}, "awake"};
+      return "awake";
     }
     std::string encode() const override { return ""; }
     std::shared_future<void> woken;
@@ -106,7 +106,7 @@ TEST_CASE("large requests and responses are delivered, and a hung read delays no
   b.read("sleeper", "", long_timeout, [](const auto&) {});
   const std::string text(3 << 20, 'x');
   CHECK(b.change("acme", text, long_timeout));
-  CHECK((b.read("acme", "", long_timeout).value == text));
+  CHECK((b.read("acme", "", long_timeout).value() == text));
   alarm.set_value();
 }
 
@@ -141,7 +141,7 @@ TEST_CASE("no change fails or is applied twice while the encryption key is rotat
   CHECK(eventually([&, before = successes.load()] { return successes > before + 20; }));
   clients.clear();
   CHECK(failures == 0);
-  CHECK(b.read("acme", "", long_timeout).value.size() == successes);
+  CHECK(b.read("acme", "", long_timeout)->size() == successes);
 }
 
 TEST_CASE("the port enforces the allow list, and reports the address that it rejects") {

@@ -70,8 +70,11 @@ struct member_fixture {
     std::vector<bool> were_made;
     for (const state_write& each : call.writes)
       were_made.push_back(outcome && stores[std::string(each.key)].save(each));
-    call.writes.empty() ? machine.loaded(call, {outcome, records}, now)
-                        : machine.saved(call, {outcome, were_made}, snapshot(), now);
+    call.writes.empty()
+        ? machine.loaded(
+              call, outcome ? result<std::vector<state_record>>(records) : failure(outcome), now)
+        : machine.saved(call, outcome ? result<std::vector<bool>>(were_made) : failure(outcome),
+                        snapshot(), now);
     run_tasks();
   }
   /// Runs until the next save, and returns it. Returns nothing once all requests have ended.
@@ -94,7 +97,7 @@ struct member_fixture {
     run_tasks();
     now += store_queue::coalesce_time;
     const scheduler::store_call loads = machine.next_call(now).value();
-    machine.loaded(loads, {{}, std::vector<state_record>(5)}, now);
+    machine.loaded(loads, std::vector<state_record>(5), now);
     REQUIRE(starts_worker());
     while (activation* task = machine.next_task(now)) {
       task->run(snapshot());
@@ -368,7 +371,7 @@ TEST_CASE("tenants that are being loaded use at most half of max_memory") {
   std::vector<state_record> records;
   for (const state_query& each : call.queries)
     records.push_back(at.stores[std::string(each.key)].load(each));
-  at.machine.loaded(call, {{}, records}, at.now);
+  at.machine.loaded(call, records, at.now);
   CHECK((at.machine.next_call_at() == base::never) == are_large);
   at.run();
   CHECK(at.replies().size() == 30);
@@ -423,7 +426,7 @@ TEST_CASE("no further tenant is added to a save once it has 1 MiB") {
 TEST_CASE("after a batched save fails repeatedly, its tenants are saved in smaller batches") {
   member_fixture at({.store_threads = 2});
   at.submit_many(8, "x");
-  at.finish(at.next_save().value(), {errc::unreachable, "a constraint"});
+  at.finish(at.next_save().value(), lifering::failure(errc::unreachable, "a constraint"));
   CHECK(at.replies().at(0) == "1:state store request failed for tenant \"0\": a constraint");
   const auto save_sizes = [&] {
     std::vector<std::size_t> sizes;
@@ -431,7 +434,8 @@ TEST_CASE("after a batched save fails repeatedly, its tenants are saved in small
     while (const auto call = at.next_save()) {
       CHECK_FALSE(at.machine.next_call(at.now));  // Suspects get only half of the threads.
       sizes.push_back(call->writes.size());
-      at.finish(*call, call->writes[0].key == "0" ? result<>{errc::unreachable} : result<>{});
+      at.finish(*call,
+                call->writes[0].key == "0" ? lifering::failure(errc::unreachable) : result<>{});
     }
     return sizes;
   };
@@ -442,7 +446,7 @@ TEST_CASE("after a batched save fails repeatedly, its tenants are saved in small
 TEST_CASE("a store that returns too few results fails the call") {
   member_fixture at;
   at.submit("a", "x");
-  at.machine.saved(at.next_save().value(), {}, at.snapshot(), at.now);
+  at.machine.saved(at.next_save().value(), std::vector<bool>(), at.snapshot(), at.now);
   CHECK(at.replies().at(0).ends_with("the store returned 0 results for 1 tenants"));
 }
 

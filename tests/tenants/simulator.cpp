@@ -36,11 +36,11 @@ struct log_tenant final : tenant {
     if (kind >= 2) (log += number) += ' ';
     if (kind == 0 || kind == 2) throw std::runtime_error("a bug");
     if (kind == 1 || kind == 3) return reject(std::errc::invalid_argument, "no");
-    return {{}, std::to_string(length)};
+    return std::to_string(length);
   }
   result<std::string> read(std::string_view size) const override {
     task_clock += function_time / 4;
-    return {{}, is_strict ? log : std::string(std::stoul(std::string(size)), '.')};
+    return is_strict ? log : std::string(std::stoul(std::string(size)), '.');
   }
   std::string encode() const override { return log; }
   std::string log;
@@ -237,7 +237,7 @@ void simulator::restart(member& which) {
            .life = which.life + 1,
            .store_start = store_clock_ - milliseconds(now_)};
   for (const auto& [number, done] : open)
-    done({{errc::stopped, ""}, {}});
+    done(lifering::failure(errc::stopped, ""));
   for (member& dialer : members_)
     disconnect(dialer, which);
 }
@@ -320,16 +320,17 @@ void simulator::submit(std::size_t index, bool has_key, unsigned tries, bool may
       through.calls->begin({history_[index].type, "0", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
-    observation seen{history_[index].type, history_[index].began, now_, got.error, got.value};
+    observation seen{history_[index].type, history_[index].began, now_, got.error(),
+                     got.value_or("")};
     if (!seen.is_served() && tries > 1) {
-      const bool has_ended = got.error == errc::timed_out;
+      const bool has_ended = got.error() == errc::timed_out;
       return after(
           1, [=, this] { submit(index, has_key, tries - 1, may_be_in_progress || !has_ended); });
     }
     // An error describes only its own call, and an earlier one may still be applied. A real
     // connection never duplicates a request, which errc::busy relies on.
     if (has_key ? !seen.is_served() || (!got && may_be_in_progress)
-                : got.error == errc::busy && duplicated_.contains(name))
+                : got.error() == errc::busy && duplicated_.contains(name))
       seen.error = errc::stopped;
     history_[index] = seen;
     after(1 + rng_.below(300), [this] { begin_operation(); });
@@ -354,7 +355,7 @@ void simulator::send_load(const stream& client, std::size_t index, std::uint64_t
         through.calls->begin(req, milliseconds(client.timeout), time_at(through));
     through.open[call] = [=, this](const result<std::string>& got) {
       history_[number].ended = now_;
-      history_[number].error = got.error;
+      history_[number].error = got.error();
     };
   });
   // A Poisson process is approximated by short time slots, of which each has a request by chance.
@@ -399,7 +400,7 @@ void simulator::drive(member& at) {
   at.calls->advance(now);
   caller::effects of_caller = std::exchange(at.calls->out(), {});
   for (caller::ended_call& each : of_caller.results) {
-    trace.add(now_, each.outcome.message, each.outcome.value);
+    trace.add(now_, each.outcome.message(), each.outcome.value_or(""));
     at.open.extract(each.number).mapped()(std::move(each.outcome));
   }
   for (const caller::attempt& each : of_caller.attempts)
@@ -552,7 +553,7 @@ void simulator::serve(member& at, origin_id from, request req) {
     found.address = std::to_string(is_wrong ? rng_.below(3) : holder_index);
   } else if (!found.is_here && fault_.type == fault::handoff &&
              !members_[(holder_index + 2) % 3].ending.empty()) {
-    found.error = {errc::timed_out, "the handoff is not complete"};
+    found.error = lifering::failure(errc::timed_out, "the handoff is not complete");
   } else if (!found.is_here) {
     if (at.tenants->reject_early(req, from, time_at(at))) return;
     at.held[req.key] = std::make_shared<tenure>(tenure{at.tenants->open(req.key)});
@@ -658,25 +659,28 @@ void simulator::call_store(member& at, const scheduler::store_call& call) {
   const std::uint64_t returns_after = is_hostile_
                                           ? std::min<std::uint64_t>(delay + some_delay(), 2000)
                                           : std::min<std::uint64_t>(delay, 4000);
-  const auto found = std::make_shared<result<std::vector<state_record>>>();
-  const auto were_made = std::make_shared<result<std::vector<bool>>>();
-  found->error = were_made->error = errc::timed_out;
+  const lifering::failure timed_out(errc::timed_out);
+  const auto found = std::make_shared<result<std::vector<state_record>>>(timed_out);
+  const auto were_made = std::make_shared<result<std::vector<bool>>>(timed_out);
   if (is_hostile_ ? rng_.chance(29, 30) : !has(fault::store_outage)) {
     after(delay, [=, load = prepare_load(call), save = prepare_save(call)] {
-      *found = {{}, load()};
-      *were_made = {{}, save()};
+      *found = load();
+      *were_made = save();
     });
   }
 
   const bool is_result_lost = is_hostile_ && rng_.chance(1, 30);
   at_member(at, returns_after, [=, this, &at] {
-    if (is_result_lost) found->error = were_made->error = errc::timed_out;
+    if (is_result_lost) {
+      *found = timed_out;
+      *were_made = timed_out;
+    }
     if (call.writes.empty()) {
-      if (*found) at.store_start = found->value.at(0).time - milliseconds(now_);
+      if (*found) at.store_start = found->value().at(0).time - milliseconds(now_);
       return at.tenants->loaded(call, *found, time_at(at));
     }
     const bool hides_failure = !*were_made && scenario_.broken == rule::load_after_failure;
-    if (hides_failure) *were_made = {{}, {true}};
+    if (hides_failure) *were_made = std::vector{true};
     are_all_permits_valid_ = scenario_.broken == rule::lease_after_save;
     at.tenants->saved(call, *were_made, seen_by(at), time_at(at));
     are_all_permits_valid_ = false;

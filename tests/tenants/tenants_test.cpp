@@ -125,8 +125,8 @@ TEST_CASE("any member serves blocking and asynchronous requests, and changes sur
   const request_options keyed{"k", 120s};
   CHECK(async_change(b, "acme", "2", keyed, asio::use_future).get().or_throw() == "2");
   CHECK(a.notebooks->change("acme", "2", keyed).or_throw() == "2");
-  CHECK(b.change("acme", "3", keyed).error == errc::idempotency_key_reused);
-  CHECK(b.change("acme", "throw", long_timeout).error == errc::internal_error);
+  CHECK(b.change("acme", "3", keyed).error() == errc::idempotency_key_reused);
+  CHECK(b.change("acme", "throw", long_timeout).error() == errc::internal_error);
   REQUIRE(a.member.leave(120s));
   CHECK(async_read(b, "acme", "", long_timeout, asio::use_future).get().or_throw() == "12");
   CHECK(async_erase(b, "acme", long_timeout, asio::use_future).get());
@@ -143,11 +143,11 @@ TEST_CASE("any member serves blocking and asynchronous requests, and changes sur
 TEST_CASE("invalid options and requests get an error that identifies the value") {
   group all;
   tenants& notebooks = *all.add("a").notebooks;
-  CHECK(notebooks.read("", "").error == errc::empty_key);
-  CHECK(notebooks.erase(std::string(1025, 'k')).error == errc::message_too_large);
-  CHECK(notebooks.change("k", std::string(65537, 'x')).message ==
+  CHECK(notebooks.read("", "").error() == errc::empty_key);
+  CHECK(notebooks.erase(std::string(1025, 'k')).error() == errc::message_too_large);
+  CHECK(notebooks.change("k", std::string(65537, 'x')).message() ==
         "the request is too large: 65537 bytes; the limit is 65536");
-  CHECK(notebooks.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
+  CHECK(notebooks.change("k", "x", {std::string(256, 'k')}).error() == errc::message_too_large);
   CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
   CHECK(tenants_options{.error_categories = {nullptr}}.validate());
   CHECK(tenants_options{.error_categories = {&error_category()}}.validate());
@@ -171,9 +171,9 @@ TEST_CASE("every function accepts an expired or an unlimited timeout") {
   CHECK(notebooks.change("k", "x", unlimited));
   for (tenants* each : {&notebooks, &*all.members.front().notebooks}) {
     for (const auto timeout : {0ms, -1ms, std::chrono::milliseconds::min()}) {
-      CHECK(each->change("k", "y", {.timeout = timeout}).error == errc::timed_out);
-      CHECK(each->read("k", "", {.timeout = timeout}).error == errc::timed_out);
-      CHECK(each->erase("k", {.timeout = timeout}).error == errc::timed_out);
+      CHECK(each->change("k", "y", {.timeout = timeout}).error() == errc::timed_out);
+      CHECK(each->read("k", "", {.timeout = timeout}).error() == errc::timed_out);
+      CHECK(each->erase("k", {.timeout = timeout}).error() == errc::timed_out);
     }
     CHECK(each->read("k", "", unlimited).or_throw() == "x");
   }
@@ -196,8 +196,8 @@ TEST_CASE("a rejection reaches any member with the tenant's own code and message
   for (const auto& got :
        {other.change("k", "", long_timeout), other.read("k", "", long_timeout),
         holder.change("k", "", long_timeout), holder.read("k", "", long_timeout)}) {
-    CHECK(got.error == std::future_errc::no_state);
-    CHECK(got.message == "not for you");
+    CHECK(got.error() == std::future_errc::no_state);
+    CHECK(got.message() == "not for you");
   }
   CHECK(holder.status().error_message == "");
 }
@@ -250,7 +250,7 @@ TEST_CASE("validate() enforces the documented range of each option") {
 /// Whether a short read eventually times out for this reason.
 bool eventually_fails(tenants& notebooks, const std::string& reason, const char* key = "acme") {
   return eventually(
-      [&] { return notebooks.read(key, "", {.timeout = 100ms}).message.ends_with(reason); });
+      [&] { return notebooks.read(key, "", {.timeout = 100ms}).message().ends_with(reason); });
 }
 
 TEST_CASE("each fault of the state store is counted, logged and reported while it lasts") {
@@ -280,7 +280,7 @@ TEST_CASE("each fault of the state store is counted, logged and reported while i
 
   const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
-  CHECK(notebooks.read("junk", "", long_timeout).error == errc::undecodable_state);
+  CHECK(notebooks.read("junk", "", long_timeout).error() == errc::undecodable_state);
   CHECK(
       notebooks.status().error_message.starts_with("failed to decode the stored state of tenant"));
   CHECK(is_logged("warning tenants: failed to decode the stored state of tenant"));
@@ -386,9 +386,9 @@ TEST_CASE("a function that blocks doesn't delay other tenants, not even during t
     result<std::string> change(std::string_view) override {
       is_blocked = true;
       has_seen_destruction = eventually([] { return is_destroyed.load(); });
-      return {};
+      return "";
     }
-    result<std::string> read(std::string_view) const override { return {{}, ""}; }
+    result<std::string> read(std::string_view) const override { return ""; }
     std::string encode() const override { return "x"; }
   };
   group all;
@@ -407,12 +407,12 @@ TEST_CASE("a request that waits behind a blocked function gets a worker promptly
   struct blocker final : tenant {
     explicit blocker(std::string_view) {}
     result<std::string> change(std::string_view request) override {
-      if (request != "block") return {};
+      if (request != "block") return "";
       is_blocked = true;
       gate.wait();
-      return {};
+      return "";
     }
-    result<std::string> read(std::string_view) const override { return {{}, ""}; }
+    result<std::string> read(std::string_view) const override { return ""; }
     std::string encode() const override { return "x"; }
   };
   group all;
@@ -438,13 +438,13 @@ TEST_CASE("a call from a tenant's function fails immediately") {
   static std::atomic<int> rejected, accepted;
   struct intruder final : tenant {
     static std::string intrude() {
-      ++(target->read("other", "").error == errc::would_deadlock ? rejected : accepted);
+      ++(target->read("other", "").error() == errc::would_deadlock ? rejected : accepted);
       return "x";
     }
     explicit intruder(std::string_view) { intrude(); }
-    result<std::string> change(std::string_view) override { return {{}, intrude()}; }
+    result<std::string> change(std::string_view) override { return intrude(); }
     result<std::string> read(std::string_view request) const override {
-      return {{}, request == "throw" ? target->read("other", "").or_throw() : intrude()};
+      return request == "throw" ? target->read("other", "").or_throw() : intrude();
     }
     std::string encode() const override { return intrude(); }
   };
@@ -463,8 +463,8 @@ TEST_CASE("a call from a tenant's function fails immediately") {
   CHECK(accepted == 0);
 
   const auto outer = target->read("acme", "throw", long_timeout);
-  CHECK(outer.error == errc::internal_error);
-  CHECK_THAT(outer.message, Catch::Matchers::ContainsSubstring("from inside a tenant's method"));
+  CHECK(outer.error() == errc::internal_error);
+  CHECK_THAT(outer.message(), Catch::Matchers::ContainsSubstring("from inside a tenant's method"));
 }
 
 TEST_CASE("the timer thread wakes immediately for a short timeout, and otherwise sleeps") {
@@ -474,7 +474,7 @@ TEST_CASE("the timer thread wakes immediately for a short timeout, and otherwise
   CHECK(eventually([&] {
     const auto began = std::chrono::steady_clock::now();
     for (int count = 0; count < 10; ++count)
-      CHECK(notebooks.read("acme", "", {.timeout = 2ms}).error == errc::timed_out);
+      CHECK(notebooks.read("acme", "", {.timeout = 2ms}).error() == errc::timed_out);
     return std::chrono::steady_clock::now() - began < 1s;
   }));
   CHECK(eventually([] {
@@ -489,7 +489,7 @@ TEST_CASE("after the last member has left, its requests fail with errc::stopped"
   auto& a = all.add("a", {.on_request = [](const std::string&) { throw 7; }});
   CHECK(a.notebooks->change("acme", "1", long_timeout));
   static_cast<void>(a.member.leave(120s));
-  CHECK(a.notebooks->change("acme", "2", long_timeout).error == errc::stopped);
+  CHECK(a.notebooks->change("acme", "2", long_timeout).error() == errc::stopped);
 }
 
 TEST_CASE(
@@ -500,13 +500,13 @@ TEST_CASE(
   auto& a = all.add("a", {.max_queue_size = 3 * 1025});
   std::vector<pending_call> calls;
   for (auto& each : endings)
-    calls.push_back(
-        a.notebooks->change("k", "x", long_timeout, [&](auto got) { each.set_value(got.error); }));
-  CHECK(a.notebooks->change("k", "x").error == errc::busy);
+    calls.push_back(a.notebooks->change("k", "x", long_timeout,
+                                        [&](auto got) { each.set_value(got.error()); }));
+  CHECK(a.notebooks->change("k", "x").error() == errc::busy);
   calls[0].cancel();
   CHECK(endings[0].get_future().get() == errc::canceled);
   CHECK(eventually([&] {
-    return a.notebooks->change("k", "x", {.timeout = 200ms}).message.ends_with("is stopped");
+    return a.notebooks->change("k", "x", {.timeout = 200ms}).message().ends_with("is stopped");
   }));
   CHECK(eventually([&] { return is_degraded(a.member); }));
   a.notebooks.reset();
@@ -577,7 +577,7 @@ TEST_CASE("a tenant that hangs is reported, and blocks neither a rollout nor the
     CHECK(eventually([&] { return has_warning(a.member); }));
     CHECK_FALSE(is_degraded(a.member));
     CHECK(a.notebooks->change("acme", "1", long_timeout));
-    CHECK(a.member.leave(4s).error != errc::keys_lost);
+    CHECK(a.member.leave(4s).error() != errc::keys_lost);
   }
   // If the function returns after all, its thread frees what it has kept alive.
   gate->count_down();
@@ -642,7 +642,10 @@ TEST_CASE(
   edit("other", 10, "broken", 0);
   tenants& notebooks = *all.add("a").notebooks;
   const auto eventually_reads = [&](const char* key, const char* state) {
-    return eventually([&] { return notebooks.read(key, "", long_timeout).value == state; });
+    return eventually([&] {
+      const auto got = notebooks.read(key, "", long_timeout);
+      return got && *got == state;
+    });
   };
   CHECK(eventually_reads("acme", "new"));
   CHECK(eventually_reads("other", "broken"));
@@ -659,7 +662,8 @@ TEST_CASE("expired data is removed without a request, and an erased tenant can b
   group all;
   tenants& notebooks = *all.add("a").notebooks;
   CHECK(notebooks.change("kept", "1", {"k", 120s}));
-  CHECK(notebooks.change("rejected", "reject", long_timeout).error == std::errc::invalid_argument);
+  CHECK(notebooks.change("rejected", "reject", long_timeout).error() ==
+        std::errc::invalid_argument);
   CHECK(notebooks.change("erased", "1", long_timeout));
   CHECK(notebooks.erase("erased", long_timeout));
   all.states->memory.advance_clock(23h);
@@ -924,7 +928,8 @@ TEST_CASE("the built-in stores pass the conformance test, and broken stores fail
     CHECK_THROWS(sqlite_state_store(path));
   CHECK(sqlite_state_store(directory / "none/db")
             ->open_group("g", {}, 1s)
-            .message.ends_with("unable to open database file"));
+            .message()
+            .ends_with("unable to open database file"));
 #endif
 }
 

@@ -157,12 +157,12 @@ TEST_CASE("add_file() adds either all new keys of a file or none, and its errors
   CHECK(keys.ids().size() == 2);
   file.set_mode(0640);
   const auto added = keys.add_file(file.path());
-  CHECK(added.error == lifering::errc::invalid_option);
-  CHECK(added.message.find(file.path()) != std::string::npos);
-  CHECK(added.message.find(first) == std::string::npos);
+  CHECK(added.error() == lifering::errc::invalid_option);
+  CHECK(added.message().find(file.path()) != std::string::npos);
+  CHECK(added.message().find(first) == std::string::npos);
   const auto mistaken = keys.add_file(first);
   CHECK_FALSE(mistaken);
-  CHECK(mistaken.message.find(first) == std::string::npos);
+  CHECK(mistaken.message().find(first) == std::string::npos);
 }
 
 TEST_CASE("saved keys can be reloaded, and a reload does not restore a removed key",
@@ -175,7 +175,7 @@ TEST_CASE("saved keys can be reloaded, and a reload does not restore a removed k
   keys.use(test_key(2)->id());
   keys.remove(test_key(1)->id());
   CHECK(keys.check_save());
-  CHECK(keys.reload().message.find("was removed") != std::string::npos);
+  CHECK(keys.reload().message().find("was removed") != std::string::npos);
   CHECK(keys.save());
   CHECK(keys.reload());
   CHECK(keys.ids() == std::vector{test_key(2)->id()});
@@ -190,9 +190,9 @@ TEST_CASE("keys are read through a symbolic link, but never written through one"
   keyring keys;
   REQUIRE(keys.add_file(link));
   keys.add(test_key_text(2));
-  CHECK(keys.check_save().message.find("symbolic link") != std::string::npos);
-  CHECK(keys.save().message.find("symbolic link") != std::string::npos);
-  CHECK(load_keys(file.path()).value.size() == 1);
+  CHECK(keys.check_save().message().find("symbolic link") != std::string::npos);
+  CHECK(keys.save().message().find("symbolic link") != std::string::npos);
+  CHECK(load_keys(file.path())->size() == 1);
 }
 
 TEST_CASE("encryption modes survive a round trip through their names", "[wire][encryption]") {
@@ -250,9 +250,9 @@ TEST_CASE("an error in a key file reports the path and the line, but never the k
   const auto error_for = [&](const std::string& text) {
     const auto found = parse_keys("/etc/keys", text);
     REQUIRE_FALSE(found);
-    CHECK(found.message.find("\"/etc/keys\"") != std::string::npos);
-    CHECK(found.message.find(good.substr(0, 10)) == std::string::npos);
-    return found.message;
+    CHECK(found.message().find("\"/etc/keys\"") != std::string::npos);
+    CHECK(found.message().find(good.substr(0, 10)) == std::string::npos);
+    return found.message();
   };
   CHECK(error_for("") == "the key file \"/etc/keys\" contains no encryption keys");
   CHECK(error_for("# nothing\n") == "the key file \"/etc/keys\" contains no encryption keys");
@@ -275,7 +275,7 @@ TEST_CASE("a key file that other users can read or write is rejected", "[wire][e
     file.set_mode(mode);
     const auto found = load_keys(file.path());
     REQUIRE_FALSE(found);
-    CHECK(found.message.find("chmod 600") != std::string::npos);
+    CHECK(found.message().find("chmod 600") != std::string::npos);
   }
   file.set_mode(0400);
   CHECK(load_keys(file.path()));
@@ -288,19 +288,20 @@ TEST_CASE("a key file that other users can read or write is rejected", "[wire][e
   if (::geteuid() == 0 && ::chown(file.path().c_str(), 65534, 65534) == 0) {
     const auto found = load_keys(file.path());
     REQUIRE_FALSE(found);
-    CHECK(found.message.find("is owned by uid 65534") != std::string::npos);
+    CHECK(found.message().find("is owned by uid 65534") != std::string::npos);
   }
 }
 
 TEST_CASE("a key file is rejected if it is missing, too large or not a regular file",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(std::string(wire::max_key_file + 1, '#'));
-  CHECK(load_keys(file.path()).message.find("exceeds the size limit of 4096 bytes") !=
+  CHECK(load_keys(file.path()).message().find("exceeds the size limit of 4096 bytes") !=
         std::string::npos);
-  CHECK(load_keys(file.directory.path).message.find("is not a regular file") != std::string::npos);
-  CHECK(load_keys(file.directory.path + "/none").message.find("cannot be read: ") !=
+  CHECK(load_keys(file.directory.path).message().find("is not a regular file") !=
         std::string::npos);
-  CHECK(load_keys("/dev/zero").message.find("is not a regular file") != std::string::npos);
+  CHECK(load_keys(file.directory.path + "/none").message().find("cannot be read: ") !=
+        std::string::npos);
+  CHECK(load_keys("/dev/zero").message().find("is not a regular file") != std::string::npos);
 }
 
 TEST_CASE("secret_text wipes the bytes that shrink() removes, and keeps its content when moved",

@@ -42,7 +42,7 @@ struct channel_end : secure_channel {
     while (const auto frame = receive(rest))
       received.emplace_back(*frame);
     unread.erase(0, unread.size() - rest.size());
-    return status().error;
+    return status().error();
   }
   std::string take_output() {
     written += output();
@@ -161,7 +161,7 @@ TEST_CASE("a channel rejects a handshake that was recorded on another connection
 TEST_CASE("a channel's handshake requires compatible encryption keys and modes") {
   const auto error_of = [](std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting) {
     channel_pair ends(std::move(dialing), std::move(accepting));
-    return ends.shake_hands() ? "none" : ends.acceptor.status().message;
+    return ends.shake_hands() ? "none" : ends.acceptor.status().message();
   };
   const std::string unknown = "the peer uses an encryption key that is not in this node's keyring";
   CHECK(error_of(nullptr, keyring_with(1, encryption_mode::accept)) == "none");
@@ -205,7 +205,7 @@ TEST_CASE("a channel detects that its encryption key has been replaced or remove
   CHECK_FALSE(ends.dialer.encryption_is_current());
   CHECK(ends.acceptor.encryption_is_current());
   CHECK_FALSE(opening.shake_hands());
-  CHECK(opening.dialer.status().message ==
+  CHECK(opening.dialer.status().message() ==
         "the encryption key or mode changed during the handshake");
   keys->remove(keys->ids()[1]);
   CHECK_FALSE(ends.acceptor.encryption_is_current());

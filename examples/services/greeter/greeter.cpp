@@ -80,7 +80,7 @@ int main(int argc, char** argv) try {
 
   // After a signal, keep serving requests until the peers have taken over this member's keys.
   const auto outcome = cluster.wait_for_termination();
-  if (!outcome) std::cerr << "greeter: " << outcome.message << '\n';
+  if (!outcome) std::cerr << "greeter: " << outcome.message() << '\n';
 
   server.stop();
   server_thread.join();

@@ -77,7 +77,7 @@ int main(int argc, char** argv) try {
   if (!server) throw std::runtime_error("failed to listen on " + grpc_address);
 
   const auto outcome = router.serve(*server);  // Replaces server->Wait().
-  if (!outcome) std::cerr << "grpc_greeter: " << outcome.message << '\n';
+  if (!outcome) std::cerr << "grpc_greeter: " << outcome.message() << '\n';
   return outcome ? 0 : 1;
 } catch (const std::exception& error) {
   std::cerr << "grpc_greeter: " << error.what() << '\n';

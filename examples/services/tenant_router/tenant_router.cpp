@@ -297,7 +297,7 @@ class router {
 
 /// Prints the error of await_agreement(), which is not fatal because peers catch up through gossip.
 void warn_if_failed(const lifering::result<>& outcome) {
-  if (!outcome) std::cerr << outcome.message << '\n';
+  if (!outcome) std::cerr << outcome.message() << '\n';
 }
 
 // The main thread only waits here for a signal or for the member to terminate.

@@ -171,10 +171,9 @@ class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
       return;
     }
     keys.enter(key, [this](lifering::result<lifering::entry> entered) {
-      if (!entered) return Finish({grpc::UNAVAILABLE, entered.message});
-      if (entered.value.holder)
-        return Finish({grpc::FAILED_PRECONDITION, entered.value.holder->service});
-      guard_ = std::move(entered.value.guard);
+      if (!entered) return Finish({grpc::UNAVAILABLE, entered.message()});
+      if (entered->holder) return Finish({grpc::FAILED_PRECONDITION, entered->holder->service});
+      guard_ = std::move(entered->guard);
       send_if_changed();
     });
   }

@@ -45,8 +45,7 @@ enum class event_kind : std::uint8_t {
   left,       ///< The member has left gracefully, and its keys have moved.
   isolated,   ///< No peer responds to this member; see `options::take_all_when_isolated`.
 
-  /// The peers had declared this member failed and taken its keys. JSON and to_string() call this
-  /// "evicted".
+  /// The peers had declared this member failed and taken its keys.
   declared_failed,
 };
 
@@ -112,9 +111,9 @@ struct readiness_event {
 
 /// Why this member has left or stopped.
 enum class end_cause : std::uint8_t {
-  left,     ///< A leave has finished, begun by your code or by `lifering leave`.
-  refused,  ///< A seed rejected this member during cluster::serve_when_joined().
-  stopped,  ///< cluster::stop() was called before a leave had finished.
+  left,      ///< A leave has finished, begun by your code or by `lifering leave`.
+  rejected,  ///< A seed rejected this member during cluster::serve_when_joined().
+  stopped,   ///< cluster::stop() was called before a leave had finished.
 };
 
 /// This member has permanently left the cluster or stopped. The event is delivered exactly once,
@@ -123,7 +122,7 @@ struct end_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When the member terminated.
   end_cause cause{};                           ///< Why it terminated.
-  /// The result of leave() if `cause` is `left`, and of join() if it is `refused`. Otherwise
+  /// The result of leave() if `cause` is `left`, and of join() if it is `rejected`. Otherwise
   /// errc::stopped.
   result<> outcome{};
 };

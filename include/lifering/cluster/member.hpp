@@ -43,7 +43,7 @@ enum class member_phase : std::uint8_t {
 enum class connectivity : std::uint8_t {
   alone,     ///< This member has not joined yet, or all its peers are gone.
   joined,    ///< The responding peers accept this member. This is the normal state.
-  refused,   ///< Peers don't admit this member, or its name is in use, so it owns no keys.
+  rejected,  ///< Peers don't admit this member, or its name is in use, so it owns no keys.
   isolated,  ///< This member knows two or more peers, and none responds.
 };
 

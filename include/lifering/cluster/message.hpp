@@ -7,6 +7,7 @@
 #include <functional>
 #include <lifering/cluster/endpoint.hpp>
 #include <lifering/detail/config.hpp>
+#include <lifering/error.hpp>
 #include <map>
 #include <string>
 #include <string_view>
@@ -48,13 +49,13 @@ struct incoming_query {
   std::string from;     ///< The name of the sending member.
   std::string topic;    ///< The topic of the question.
   std::string payload;  ///< The bytes that were sent.
-  /// The maximum response size, in bytes. Above it, respond() throws errc::message_too_large.
+  /// The maximum response size, in bytes. Above it, respond() returns errc::message_too_large.
   std::size_t max_response_size = 0;
 
-  /// Sends the response. It may be called later and from any thread. Only the first call has an
-  /// effect. Destroying all copies without a call declines the query. While 128 queries await a
-  /// response, no more are delivered.
-  std::function<void(std::string response)> respond;
+  /// Sends the response. It may be called later and from any thread. Only the first successful
+  /// call has an effect. Destroying all copies without one declines the query. While 128 queries
+  /// await a response, no more are delivered.
+  std::function<result<>(std::string response)> respond;
 
   endpoint source{};  ///< The sender's address, which can be forged without encryption.
 };

@@ -3,7 +3,7 @@
 //
 //     lifering::messenger messages(cluster);
 //     messages.on_message([](const lifering::message& got) { invalidate(got.payload); });
-//     if (const auto sent = messages.broadcast("user:42"); !sent) std::cerr << sent.message;
+//     if (const auto sent = messages.broadcast("user:42"); !sent) std::cerr << sent.message();
 #pragma once
 
 #include <chrono>
@@ -18,7 +18,7 @@ namespace lifering {
 /// Sends and receives messages. It is a cheap reference to a cluster object, which must outlive it,
 /// and follows the rules of `cluster` for threads and errors.
 ///
-/// A payload that is too long throws errc::message_too_large. A receiver that is not a present peer
+/// A payload that is too long gives errc::message_too_large. A receiver that is not a present peer
 /// gives errc::unknown_member, and sending after leave() gives errc::stopped.
 class LIFERING_API messenger {
  public:
@@ -66,7 +66,7 @@ class LIFERING_API messenger {
   /// It contacts about 2500 members per second, and is designed for ten queries per second in the
   /// whole cluster.
   ///
-  /// Errors: busy if 128 queries are in progress.
+  /// Errors: busy if 128 queries are in progress. An error discards any responses.
   result<query_result> query(question req,
                              std::chrono::milliseconds timeout = default_timeout) const;
   pending_call query(question req, callback<result<query_result>> done) const;

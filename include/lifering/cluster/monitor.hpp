@@ -48,7 +48,7 @@ class LIFERING_API monitor {
   /// The address that start() has bound, with the port that the system chose if you specified 0.
   endpoint local_address() const;
 
-  /// Whether this member is alone, joined, refused or isolated. Takes no lock.
+  /// Whether this member is alone, joined, rejected or isolated. Takes no lock.
   lifering::connectivity connectivity() const noexcept;
 
   /// How often this member has learned that its peers declared it failed, as after a long pause.

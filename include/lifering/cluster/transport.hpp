@@ -136,7 +136,7 @@ class LIFERING_API transport {
   /// Called from any thread, also before open(). The result must never change.
   virtual transport_traits traits() const { return {}; }
 
-  /// Begins to listen, and returns the bound address: `return {{}, address};`. `bind` is
+  /// Begins to listen, and returns the bound address: `return address;`. `bind` is
   /// `options::bind`, and may be ignored. The address requires a nonzero port. If it is a wildcard
   /// such as [::], the member advertises `options::advertise` or an IP address of this host.
   ///

@@ -5,11 +5,11 @@
 #include <chrono>
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
+#include <lifering/error.hpp>
 #include <map>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <vector>
 
 namespace lifering {
@@ -41,6 +41,14 @@ struct member_condition {
   LIFERING_API static std::optional<member_condition> decode(std::string_view bytes);
 
   friend bool operator==(const member_condition&, const member_condition&) = default;
+};
+
+/// How a wait for the peers' confirmations has ended. Unlike the value of a result, the fields are
+/// also available after a timeout.
+struct peer_confirmations {
+  result<> outcome{};
+  std::size_t confirmed = 0;           ///< How many peers confirmed the change.
+  std::vector<std::string> lagging{};  ///< The peers that didn't confirm the new ring in time.
 };
 
 /// What extension::inspect() found at an address. If the inspection could not start, `udp` and

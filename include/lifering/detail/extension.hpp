@@ -196,7 +196,11 @@ class LIFERING_API extension {
   /// Waits until all peers have confirmed this member's own changes. Unlike
   /// cluster::await_agreement(), it doesn't need equal rings, so it succeeds even while other
   /// members keep changing.
-  result<member_names> confirmed(std::chrono::milliseconds timeout) const;
+  peer_confirmations confirmed(std::chrono::milliseconds timeout) const;
+
+  /// Like the functions of `cluster`, for the tools that list the lagging peers in JSON.
+  peer_confirmations await_agreement(std::chrono::milliseconds timeout) const;
+  peer_confirmations leave(std::chrono::milliseconds timeout) const;
 
   // Components.
 

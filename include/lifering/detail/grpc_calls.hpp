@@ -402,13 +402,14 @@ class guarded_reactor final : public unary_reactor<Request, Response> {
   static constexpr std::size_t max_hops = 4;
 
   void on_entered(result<entry> entered) {
-    if (entered.value.guard) return execute(std::move(entered.value.guard));
-    if (entered && this->hops() < max_hops) return this->forward_to(entered.value.holder->name);
+    if (entered && entered->guard) return execute(std::move(entered->guard));
+    if (entered && this->hops() < max_hops) return this->forward_to(entered->holder->name);
     if (entered) return this->retry("the call was forwarded too many times");
-    if (entered.error == errc::empty_key || entered.error == errc::message_too_large)
-      return this->fail({grpc::INVALID_ARGUMENT, entered.message});
-    if (entered.error == errc::busy) return this->fail({grpc::RESOURCE_EXHAUSTED, entered.message});
-    this->retry(entered.message);
+    if (entered.error() == errc::empty_key || entered.error() == errc::message_too_large)
+      return this->fail({grpc::INVALID_ARGUMENT, entered.message()});
+    if (entered.error() == errc::busy)
+      return this->fail({grpc::RESOURCE_EXHAUSTED, entered.message()});
+    this->retry(entered.message());
   }
 
   void execute(guard granted) {

@@ -47,7 +47,7 @@ struct lease_record {
 /// Consistency. Every call must be linearizable. Don't read from a cache or a lagging replica, and
 /// don't acknowledge a write that a restart or failover could undo.
 ///
-/// Errors. Return `{{}, value}`, or `{{code, message}, {}}` with any code; an exception counts as
+/// Errors. Return the value, or `failure(code, message)` with any code; an exception counts as
 /// an error too. The message is logged, so keep passwords out. A failed write or erase may still
 /// take effect later, if its condition then holds. Don't retry it.
 ///

@@ -86,7 +86,7 @@ struct state_write {
 /// don't acknowledge or expose a write that a restart could undo.
 ///
 /// Calls are concurrent, on several threads. They may block, and should return within `timeout`.
-/// Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an error. The
+/// Write `return value;` for a success, and `return failure(code, message);` for an error. The
 /// message is logged. An exception counts as an error.
 class LIFERING_API state_store {
  public:

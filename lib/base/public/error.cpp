@@ -160,8 +160,12 @@ void throw_if(const std::optional<problem>& found) {
   if (found) throw explained_error(found->code, found->text);
 }
 
-void result<void>::or_throw() const {
-  if (error) throw explained_error(error, message.empty() ? error.message() : message);
+failure::failure(std::error_code error, std::string message)
+    : error_(error ? error : std::make_error_code(std::errc::io_error)),
+      message_(message.empty() ? error_.message() : std::move(message)) {}
+
+void result<void>::throw_error() const {
+  throw explained_error(error_, message_);
 }
 
 void weight::throw_invalid(double value) {

@@ -21,7 +21,7 @@ std::string_view to_string(member_state state) noexcept {
 }
 
 std::string_view to_string(connectivity value) noexcept {
-  return name_of(value, {"alone", "joined", "refused", "isolated"});
+  return name_of(value, {"alone", "joined", "rejected", "isolated"});
 }
 
 std::string_view to_string(member_phase phase) noexcept {
@@ -34,11 +34,11 @@ std::string_view to_string(message_kind kind) noexcept {
 
 std::string_view to_string(event_kind kind) noexcept {
   return name_of(kind, {"joined", "updated", "suspected", "recovered", "failed", "left", "isolated",
-                        "evicted"});
+                        "declared_failed"});
 }
 
 std::string_view to_string(end_cause cause) noexcept {
-  return name_of(cause, {"left", "refused", "stopped"});
+  return name_of(cause, {"left", "rejected", "stopped"});
 }
 
 std::string_view to_string(log_level level) noexcept {

@@ -62,25 +62,25 @@ std::string explain_port_error(const port_request& request, int error) {
 }  // namespace
 
 result<bound_socket> open_port(const port_request& request) {
-  const auto failure = [&request](int error) -> result<bound_socket> {
-    return {{error == EADDRINUSE ? errc::address_in_use : errc::invalid_address,
-             explain_port_error(request, error) + " with " + std::string(request.option)}};
+  const auto fail = [&request](int error) {
+    return failure(error == EADDRINUSE ? errc::address_in_use : errc::invalid_address,
+                   explain_port_error(request, error) + " with " + std::string(request.option));
   };
   const endpoint& at = request.address;
-  if (at.is_multicast()) return failure(EADDRNOTAVAIL);
+  if (at.is_multicast()) return fail(EADDRNOTAVAIL);
   const int socket = open_socket(at.is_v4() ? AF_INET : AF_INET6, request.type);
   if (socket < 0 && errno == EAFNOSUPPORT && !at.is_v4() && at.is_unspecified())
     return open_port({endpoint::v4({}, at.port), request.type, request.option, request.backlog});
-  if (socket < 0) return failure(errno);
+  if (socket < 0) return fail(errno);
 
   sockaddr_storage storage{};
   auto* const bound = reinterpret_cast<sockaddr*>(&storage);
   socklen_t size = sizeof storage;
   if (bind_and_listen(socket, request) && ::getsockname(socket, bound, &size) == 0)
-    return {{}, {socket, *socket_address::to_endpoint(bound)}};
+    return bound_socket{socket, *socket_address::to_endpoint(bound)};
   const int error = errno;
   ::close(socket);
-  return failure(error);
+  return fail(error);
 }
 
 }  // namespace lifering::base

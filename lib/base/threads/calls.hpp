@@ -141,10 +141,7 @@ class call_in_progress final : public async_detail::completion<Result>,
 /// The result of a call that was canceled, for any `result<Value>`.
 template <class Result>
 Result canceled() {
-  Result outcome;
-  outcome.error = errc::canceled;
-  outcome.message = "the call was canceled";
-  return outcome;
+  return failure(errc::canceled, "the call was canceled");
 }
 
 /// Starts an operation by calling `begin`. If the operation completes before `begin` returns, the

@@ -14,10 +14,10 @@ namespace {
 /// Converts a loader's result into the value, errc::not_found, or std::errc::value_too_large.
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
-  if (value->size() <= max_cached_size) return {{}, *std::move(value)};
+  if (value->size() <= max_cached_size) return *std::move(value);
   const std::string explanation = "value is too large: " + std::to_string(value->size()) +
                                   " bytes, but the limit is " + std::to_string(max_cached_size);
-  return {{std::make_error_code(std::errc::value_too_large), explanation}, {}};
+  return failure(std::errc::value_too_large, explanation);
 }
 
 /// Lets get() run as a get_many() of one key, by passing the only result on to get()'s completion.
@@ -52,7 +52,7 @@ local_lookup look_up_all(cache_driver& driver, const std::vector<std::string>& k
   local_lookup found;
   found.values.reserve(keys.size());
   for (const std::string& key : keys) {
-    result<std::string> value;
+    result<std::string> value = std::string();
     driver.try_hit(key, value) ? found.values.push_back(std::move(value))
                                : driver.look_up_key(key, found);
   }
@@ -75,7 +75,8 @@ async_detail::request<result<>> set_request(cache_driver& driver, std::string_vi
                                             const loaded& value) {
   if (result<> valid = driver.check_key(key); !valid) return failed_request(std::move(valid));
   const result<std::string> outcome = outcome_of(value.value);
-  if (is_failure(outcome)) return failed_request({errc::message_too_large, outcome.message});
+  if (is_failure(outcome))
+    return failed_request(failure(errc::message_too_large, outcome.message()));
   const record next = record::of(outcome, random_number() | 1, value.expiry, driver.settings());
   return change_request(
       driver,
@@ -92,7 +93,7 @@ pending_call get_with_callback(cache_driver& driver, std::string_view key,
                                std::optional<milliseconds> timeout,
                                callback<result<std::string>>& done) {
   const base::callback_thread_ptr& thread = driver.node().callbacks();
-  if (result<std::string> found; driver.try_hit(key, found))
+  if (result<std::string> found = std::string(); driver.try_hit(key, found))
     return base::complete_inline(thread, done, std::move(found));
   local_lookup keys;
   driver.look_up_key(key, keys);
@@ -127,8 +128,7 @@ void pending_load::finish(loaded outcome) const {
 }
 
 void pending_load::fail(std::string message, std::error_code error) const {
-  if (!error) error = std::make_error_code(std::errc::io_error);
-  state_->end({{error, message.empty() ? error.message() : std::move(message)}, {}});
+  state_->end(failure(error, std::move(message)));
 }
 
 cache_node::cache_node(cluster& members, cache_node_options settings) {
@@ -195,7 +195,7 @@ cache::~cache() {
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
-  result<std::string> outcome;
+  result<std::string> outcome = std::string();
   if (!driver_->try_hit(key, outcome)) {
     local_lookup keys;
     driver_->look_up_key(key, keys);

@@ -42,8 +42,8 @@ cache_host::cache_host(cluster& members, const cache_node_options& given)
 
 load_state::~load_state() {
   if (!ended)
-    end({{errc::canceled, "the loader destroyed a pending_load without calling finish() or fail()"},
-         {}});
+    end(failure(errc::canceled,
+                "the loader destroyed a pending_load without calling finish() or fail()"));
 }
 
 void load_state::end(result<std::string> outcome, std::optional<milliseconds> expiry) {
@@ -81,7 +81,7 @@ void cache_driver::stop() {
     const base::unique_lock lock(mutex_);
     takes_input_ = false;
     for (const auto& each : std::exchange(changes_, {}))
-      each->complete({errc::stopped, "the cache was destroyed"});
+      each->complete(failure(errc::stopped, "the cache was destroyed"));
   });
   const base::unique_lock lock(host_.mutex);
   host_.prefixes.erase(prefix_);
@@ -122,10 +122,11 @@ void cache_driver::feed(const std::function<void()>& input) {
 
 result<> cache_driver::check_key(std::string_view key) const {
   const std::size_t max_size = max_key_size - prefix_.size();
-  if (key.empty()) return {errc::empty_key, "key must not be empty"};
+  if (key.empty()) return failure(errc::empty_key, "key must not be empty");
   if (key.size() <= max_size) return {};
-  return {errc::message_too_large, "key is too long: " + std::to_string(key.size()) +
-                                       " bytes, but the limit is " + std::to_string(max_size)};
+  return failure(errc::message_too_large, "key is too long: " + std::to_string(key.size()) +
+                                              " bytes, but the limit is " +
+                                              std::to_string(max_size));
 }
 
 // Looks for the key among the entries that this member owns, or else in the near cache. It also
@@ -146,8 +147,8 @@ std::optional<result<std::string>> cache_driver::find_under_lock(const std::stri
 }
 
 void cache_driver::look_up_key(std::string_view key, local_lookup& into) {
-  result<std::string>& value = into.values.emplace_back(result<std::string>{check_key(key), {}});
-  if (!value) return;
+  if (const result<> valid = check_key(key); !valid) return into.values.push_back(failure(valid));
+  result<std::string>& value = into.values.emplace_back(std::string());
   std::string stored = stored_key(key);
   if (auto found = find_under_lock(stored, into)) {
     ++hits_.local();
@@ -161,10 +162,9 @@ bool cache_driver::try_finish_immediately(local_lookup& keys, std::optional<mill
   if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
-    keys.values[each.position] = {
-        {errc::timed_out,
-         "the key is not cached locally; not waiting for it to load because the timeout is 0"},
-        {}};
+    keys.values[each.position] = failure(
+        errc::timed_out,
+        "the key is not cached locally; not waiting for it to load because the timeout is 0");
   fetch_missing({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
   return true;
 }
@@ -177,8 +177,8 @@ void cache_driver::fetch_missing(local_lookup keys, std::optional<milliseconds> 
     --host_.callers;
     if (!done) continue;
     ++misses_;
-    keys.values[keys.missing.back().position] = {
-        {errc::busy, "too many pending get() calls; retry later or increase max_requests"}, {}};
+    keys.values[keys.missing.back().position] =
+        failure(errc::busy, "too many pending get() calls; retry later or increase max_requests");
   }
   if (done && keys.missing.empty()) return done->complete(std::move(keys.values));
 
@@ -196,7 +196,7 @@ void cache_driver::fetch_missing(local_lookup keys, std::optional<milliseconds> 
   // the cache is being destroyed.
   host_.callers -= call->counted_keys.exchange(0);
   for (const auto& each : call->keys.missing)
-    call->keys.values[each.position] = {{errc::stopped, "the cache was destroyed"}, {}};
+    call->keys.values[each.position] = failure(errc::stopped, "the cache was destroyed");
   if (done) done->complete(std::move(call->keys.values));
 }
 
@@ -236,7 +236,7 @@ void cache_driver::cancel(const std::shared_ptr<waiting_call>& call) {
 void cache_driver::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
-    if (!takes_input_) return done->complete({errc::stopped, "the cache was destroyed"});
+    if (!takes_input_) return done->complete(failure(errc::stopped, "the cache was destroyed"));
     changes_.insert(done);
   }
   const auto then = [self = shared_from_this(), &io = node().io(),
@@ -313,7 +313,7 @@ void cache_driver::run_loader(const std::vector<pending_load>& loads) {
 void cache_driver::complete_get(single_flight::caller_id to, result<std::string> outcome,
                                 bool is_hit) {
   ++(is_hit ? hits_.local() : misses_);
-  trim_after_large_values(outcome.value.size());
+  trim_after_large_values(bytes_of(outcome).size());
   const auto found = std::prev(waiting_.upper_bound(to));
   waiting_call& call = *found->second;
   call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first_caller)].position] =

@@ -104,7 +104,7 @@ class cache_driver final : single_flight::effects,
   std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
   /// Serves the key from this member's memory without a lock, or returns false. It also returns
-  /// false for an invalid key.
+  /// false for an invalid key. `outcome` must have a value; see cache_store::try_hit().
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);

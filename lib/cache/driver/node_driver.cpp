@@ -44,33 +44,33 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
 
 /// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.
 result<std::string> result_of(outcome ended, std::string body) {
-  const auto failure = [&](std::error_code code, const char* explanation) {
-    return result<std::string>{{code, body.empty() ? explanation : std::move(body)}, {}};
+  const auto fail = [&](std::error_code code, const char* explanation) {
+    return failure(code, body.empty() ? explanation : std::move(body));
   };
   switch (ended) {
     case outcome::done:
-      return {{}, std::move(body)};
+      return body;
     case outcome::moved:
     case outcome::unavailable:
-      return failure(errc::unreachable,
-                     "shard is unavailable: either its replicas are not responding, or the cache "
-                     "has lost quorum");
+      return fail(errc::unreachable,
+                  "shard is unavailable: either its replicas are not responding, or the cache "
+                  "has lost quorum");
     case outcome::busy:
-      return failure(errc::busy, "too many pending requests; retry later");
+      return fail(errc::busy, "too many pending requests; retry later");
     case outcome::threw:
-      return failure(std::make_error_code(std::errc::io_error), "the store threw an exception");
+      return fail(std::make_error_code(std::errc::io_error), "the store threw an exception");
     case outcome::too_large:
-      return failure(std::make_error_code(std::errc::value_too_large),
-                     "the store's response exceeds the 16 MiB limit");
+      return fail(std::make_error_code(std::errc::value_too_large),
+                  "the store's response exceeds the 16 MiB limit");
     case outcome::unknown:
       break;
   }
-  return failure(errc::timed_out,
-                 "timed out waiting for a response; the request may still be executed");
+  return fail(errc::timed_out,
+              "timed out waiting for a response; the request may still be executed");
 }
 
 result<std::string> stopped_error() {
-  return {{errc::stopped, "the cache node has stopped"}, {}};
+  return failure(errc::stopped, "the cache node has stopped");
 }
 
 /// Calls each callback in the list with its result, and empties the list.
@@ -433,7 +433,7 @@ void node_driver::on_handshake_aborted(const std::string& address, instant diale
   const auto is_closed = std::make_shared<std::promise<bool>>();
   port_checks_[address] = {dialed, is_closed->get_future()};
   extension(cluster_).inspect(owner->address, [is_closed](const result<inspection>& found) {
-    is_closed->set_value(found && found.value.udp == errc::unreachable);
+    is_closed->set_value(found && found->udp == errc::unreachable);
   });
 }
 
@@ -671,26 +671,27 @@ void node_driver::check_waiters(instant now) {
       waiters_.push_back(std::move(each));
       continue;
     }
-    result<> ended;
+    result<std::string> ended = std::string();
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
-      ended = {errc::unreachable,
-               "failed to hand off entries: this cache node was already removed from the cache by "
-               "its peers"};
+      ended = failure(
+          errc::unreachable,
+          "failed to hand off entries: this cache node was already removed from the cache by "
+          "its peers");
     } else if (!reached && stopping_) {
       ended = stopped_error();
     } else if (!reached) {
       const cache_node_stats state = machine_->stats();
-      ended = {errc::timed_out,
-               each.wanted == goal::left
-                   ? "timed out waiting for this cache node to hand off its entries"
-                   : "timed out waiting for the cache to rebalance"};
+      std::string message = each.wanted == goal::left
+                                ? "timed out waiting for this cache node to hand off its entries"
+                                : "timed out waiting for the cache to rebalance";
       if (state.shards_moving > 0)
-        ended.message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
-      if (!state.serving) ended.message += ". This node is not serving requests";
+        message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
+      if (!state.serving) message += ". This node is not serving requests";
       const std::string_view difference = machine_->group().bootstrap().incompatibility();
-      if (!difference.empty()) ended.message = difference;
+      if (!difference.empty()) message = difference;
+      ended = failure(errc::timed_out, std::move(message));
     }
-    completions_.emplace_back(std::move(each.done), result<std::string>{std::move(ended), {}});
+    completions_.emplace_back(std::move(each.done), std::move(ended));
   }
 }
 

@@ -143,7 +143,7 @@ bool cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_
   if (!gate().is_valid_at(now)) return false;
   const entry found = find_as_reader(shard, key, clock::time_point(now));
   if (record::is_plain_value(found.value)) {
-    outcome.value = std::string(found.value.substr(record::plain_header_size));
+    *outcome = std::string(found.value.substr(record::plain_header_size));
     return true;
   }
   const record full = record::decode(found.value, instant_of(found.expires));

@@ -57,6 +57,8 @@ class cache_store final : public memory_store {
   ///
   /// Reads without the mutex are allowed only until a deadline (see read_gate.hpp). `read_clock`
   /// returns the current time, which is compared with that deadline.
+  ///
+  /// `outcome` must have a value, which a hit overwrites. That is faster than assigning a result.
   bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
                result<std::string>& outcome);
 

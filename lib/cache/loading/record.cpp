@@ -97,7 +97,7 @@ record record::of(const result<std::string>& outcome, load_id version,
                   std::optional<milliseconds> expiry, const cache_options& settings) {
   record made{.content = outcome ? kind::value : kind::not_found,
               .version = version,
-              .value = outcome.value};
+              .value = bytes_of(outcome)};
   if (!expiry && settings.expiry == milliseconds{0}) {
     made.refresh_at = made.served_until = made.stale_until = forever;
   } else if (const milliseconds given = expiry.value_or(settings.expiry); given.count() > 0) {
@@ -110,8 +110,8 @@ record record::of(const result<std::string>& outcome, load_id version,
 }
 
 result<std::string> record::to_result() const {
-  if (content == kind::value) return {{}, std::string(value)};
-  return {{errc::not_found, to_string(errc::not_found)}, {}};
+  if (content == kind::value) return std::string(value);
+  return lifering::failure(errc::not_found);
 }
 
 }  // namespace lifering::cache_detail

@@ -97,8 +97,14 @@ struct record {
 };
 
 /// Whether a load's outcome is neither a value nor errc::not_found.
-inline bool is_failure(const result<>& outcome) {
-  return !outcome && outcome.error != errc::not_found;
+template <class Value>
+bool is_failure(const result<Value>& outcome) {
+  return !outcome && outcome.error() != errc::not_found;
+}
+
+/// The value, or no bytes after an error. No bytes decode to an empty record.
+inline std::string_view bytes_of(const result<std::string>& outcome) {
+  return outcome ? std::string_view(*outcome) : std::string_view();
 }
 
 }  // namespace lifering::cache_detail

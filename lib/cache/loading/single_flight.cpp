@@ -44,7 +44,7 @@ shard_request lock_request(const std::string& key, std::string body) {
 }
 
 result<std::string> error_of(std::error_code code, std::string_view message) {
-  return {{code, std::string(message)}, {}};
+  return failure(code, std::string(message));
 }
 
 }  // namespace
@@ -95,7 +95,7 @@ void single_flight::revalidate_stale_result(key_fetch& fetch) {
                      requested_at = now_](const result<std::string>& response) {
     key_fetch* waiting = find_or_null(fetches_, key);
     if (waiting == nullptr || !waiting->stale) return;
-    if (record::decode(response.value, requested_at).version != waiting->seen_version)
+    if (record::decode(bytes_of(response), requested_at).version != waiting->seen_version)
       return waiting->stale.reset();
     waiting->stale->current_at = std::max(waiting->stale->current_at, requested_at);
     waiting->stale->is_being_checked = false;
@@ -179,7 +179,7 @@ void single_flight::on_looked_up(const std::string& key, const result<std::strin
                                  instant requested_at) {
   key_fetch& fetch = fetches_.at(key);
   const batch_id held_batch = fetch.has_waited ? 0 : fetch.batch;
-  response ? on_record(fetch, record::decode(response.value, requested_at), requested_at)
+  response ? on_record(fetch, record::decode(bytes_of(response), requested_at), requested_at)
            : fall_back(fetch);
   release_batch(held_batch);
 }
@@ -224,7 +224,7 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
 
   const bool waits = must_wait(fetch, seen, requested_at);
   if (stopped_ || (fetch.callers.empty() && (waits || !fetch.is_prefetch)))
-    return end_attempt(key, now_, {});
+    return end_attempt(key, now_, std::string());
   if (waits) {
     // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
     // another member could pile up callers until `max_requests` is reached and new calls are
@@ -299,7 +299,7 @@ void single_flight::acquire_lock(const std::string& key, load_id known_version, 
 
 void single_flight::on_acquired(load next, batch_id batch, const result<std::string>& response,
                                 instant requested_at) {
-  const record seen = record::decode(response.value, requested_at);
+  const record seen = record::decode(bytes_of(response), requested_at);
   next.began = now_;
   if (seen.lock && seen.lock->id == next.id) {
     if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
@@ -308,7 +308,7 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
   // Our request for the lock has timed out, but the owner may still grant it later, even after a
   // remove() of the key. A value that we load now could then outlive that remove(), so we never
   // store it under that lock, and release the lock instead.
-  if (response.error == errc::timed_out) release_lock(next);
+  if (response.error() == errc::timed_out) release_lock(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
   // We didn't get the lock. If the key now has a value, or another member is loading it, we
@@ -322,7 +322,7 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
 // Stops querying the key's owner, and completes the callers from a fallback load: a local load
 // without the lock.
 void single_flight::fall_back(key_fetch& fetch) {
-  if (!fetch.is_wanted()) return end_attempt(*fetch.key, now_, {});
+  if (!fetch.is_wanted()) return end_attempt(*fetch.key, now_, std::string());
   fetch.awaited = step::fallback_load;
   if (fetch.fallback_load == 0) begin_fallback_load(fetch);
 }
@@ -348,12 +348,12 @@ bool single_flight::drop_if_unwanted(const load& queued) {
   if (queued.has_lock) {
     if (fetches_.at(queued.key).is_wanted()) return false;
     release_lock(queued);
-    end_attempt(queued.key, now_, {});
+    end_attempt(queued.key, now_, std::string());
   } else {
     // The fetch may be gone: another member's load may have served its callers meanwhile.
     const key_fetch* fetch = find_or_null(fetches_, queued.key);
     if (fetch != nullptr && fetch->is_wanted()) return false;
-    on_fallback_loaded(queued, now_, {});
+    on_fallback_loaded(queued, now_, std::string());
   }
   loads_.take(queued.id);
   return true;
@@ -402,7 +402,7 @@ void single_flight::on_fallback_loaded(const load& ended, instant current_at,
 
 std::string single_flight::fill_request(const finished_load& finished) const {
   const auto& [ended, outcome, expiry, is_late] = finished;
-  const record failure{.failure = load_failure{ended.id, outcome.error, outcome.message}};
+  const record failure{.failure = load_failure{ended.id, outcome.error(), outcome.message()}};
   return cache_store::fill(
       ended.id, is_failure(outcome) ? failure : record::of(outcome, ended.id, expiry, settings_));
 }
@@ -428,20 +428,20 @@ void single_flight::begin_fill(finished_load finished) {
     }
     set_alarm(fetch);
   }
-  const std::size_t size = next->outcome.value.size();
+  const std::size_t size = bytes_of(next->outcome).size();
   if (size < min_queued_value_size) return send_fill(next);
   if (unsent_bytes_ >= max_unsent_bytes && now_ < urgent_until_) {
     // Too many loaded values are already queued for sending to their owners. To bound our memory,
     // we give this value only to our own callers, and release the lock without storing the value.
     release_lock(ended);
-    return on_filled(*next, now_, {});
+    return on_filled(*next, now_, std::string());
   }
   unsent_bytes_ += size;
   unsent_fills_.push_back(next);
 }
 
 void single_flight::send_fill(const finished_ptr& finished) {
-  const std::size_t size = finished->outcome.value.size();
+  const std::size_t size = bytes_of(finished->outcome).size();
   in_flight_bytes_ += size;
   output_.submit(lock_request(finished->ended.key, fill_request(*finished)),
                  [this, finished, size, requested_at = now_](const result<std::string>& response) {
@@ -461,9 +461,9 @@ void single_flight::on_filled(finished_load& finished, instant requested_at,
   if (is_failure(finished.outcome)) back_off_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
-    return end_attempt(ended.key, response.value.empty() ? ended.began : requested_at,
+    return end_attempt(ended.key, bytes_of(response).empty() ? ended.began : requested_at,
                        std::move(finished.outcome));
-  const record stale = record::decode(response.value, requested_at);
+  const record stale = record::decode(bytes_of(response), requested_at);
   end_attempt(ended.key, requested_at,
               stale.is_servable(requested_at) ? stale.to_result() : std::move(finished.outcome));
 }
@@ -483,7 +483,7 @@ void single_flight::release_lock(const load& locked, std::string body) {
   retrying_bytes_ += size;
   output_.submit(std::move(request), [this, locked, size](const result<std::string>& response) {
     retrying_bytes_ -= size;
-    if (!response && response.error != errc::stopped)
+    if (!response && response.error() != errc::stopped)
       delayed_tasks_.emplace(now_ + release_retry_pause, [this, locked] { release_lock(locked); });
   });
 }
@@ -498,7 +498,7 @@ void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
   latest_load_failed_ = true;
-  if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, {});
+  if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, std::string());
   if (!stopped_ && (overdue.is_refresh || fetches_.at(overdue.key).stale))
     return begin_fill({std::move(overdue),
                        error_of(errc::timed_out, "the loader did not finish within load_timeout"),
@@ -506,7 +506,7 @@ void single_flight::abandon(load overdue) {
   if (stopped_) release_lock(overdue);
   back_off_after(overdue);
   if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
-  end_attempt(overdue.key, -forever, {});
+  end_attempt(overdue.key, -forever, std::string());
 }
 
 // Completes the key's callers with an outcome that was up to date at `current_at`. If that outcome
@@ -544,7 +544,7 @@ void single_flight::complete_callers(key_fetch& fetch, instant current_at,
 
 void single_flight::store_near_entry(const std::string& key, const result<std::string>& outcome,
                                      load_id version, instant until) {
-  if (until <= now_ && outcome.value.size() < min_revalidated_size) return;
+  if (until <= now_ && bytes_of(outcome).size() < min_revalidated_size) return;
   record copy = record::of(outcome, version, milliseconds{0}, settings_);
   copy.refresh_at = copy.served_until = copy.stale_until = until;
   output_.store_near_entry(key, copy);
@@ -635,7 +635,7 @@ void single_flight::advance() {
   send_lookups();
   call_loader_for_due_batches();
   for (; !unsent_fills_.empty() && in_flight_bytes_ < max_in_flight; unsent_fills_.pop_front()) {
-    unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
+    unsent_bytes_ -= bytes_of(unsent_fills_.front()->outcome).size();
     send_fill(unsent_fills_.front());
   }
   const bool may_call = !stopped_ && (unsent_bytes_ < max_unsent_bytes || now_ < urgent_until_);

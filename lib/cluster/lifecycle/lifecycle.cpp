@@ -21,9 +21,10 @@ outcome already_left_error() {
 }  // namespace
 
 end_event stopped_without_leaving() {
-  return {.time = {},
-          .cause = end_cause::stopped,
-          .outcome = {errc::stopped, "the cluster object was stopped without a graceful leave"}};
+  return {
+      .time = {},
+      .cause = end_cause::stopped,
+      .outcome = failure(errc::stopped, "the cluster object was stopped without a graceful leave")};
 }
 
 // Starting.
@@ -273,7 +274,7 @@ void lifecycle::end_leave(const component_reports& components) {
   };
   for (const auto& [name, report] : components)
     if (!report.handoff_result)
-      add_error(report.handoff_result.error, report.handoff_result.message);
+      add_error(report.handoff_result.error(), report.handoff_result.message());
   if (leave_.handoff.error) add_error(leave_.handoff.error, leave_.handoff.reason);
   if (!result.lagging.empty()) {
     add_error(errc::timed_out, "timed out waiting for " + base::name_list(result.lagging) +
@@ -282,6 +283,9 @@ void lifecycle::end_leave(const component_reports& components) {
   if (const auto error = leave_.announcement->error)
     add_error(error,
               "not enough peers acknowledged this member's leave message before the deadline");
+  // A failed result has no leave_report.
+  if (result.error && result.count > 0)
+    result.reason += " (acknowledgments of the leave: " + std::to_string(result.count) + ')';
   stage_ = lifecycle_stage::left;
   publish_immediately();
   effects_.emplace_back(lifecycle_effects::left{result});
@@ -292,7 +296,7 @@ void lifecycle::end_leave(const component_reports& components) {
 end_event lifecycle::ending() const {
   if (stage_ != lifecycle_stage::left) return stopped_without_leaving();
   return {.time = {},
-          .cause = rejected_join_ ? end_cause::refused : end_cause::left,
+          .cause = rejected_join_ ? end_cause::rejected : end_cause::left,
           .outcome = rejected_join_.value_or(leave_.result).as<void>()};
 }
 
@@ -345,6 +349,9 @@ void lifecycle::on_completed(const swim::completed& done) {
   const auto waiting = std::ranges::find(agreements_, done.command, &agreement::call);
   if (waiting == agreements_.end()) return;
   waiting->result = outcome::of(done);
+  if (done.error == errc::timed_out && !done.names.empty())
+    waiting->result.reason =
+        "timed out waiting for " + base::name_list(done.names) + " to confirm the ring";
   waiting->at = agreement::step::handing_off;
 }
 

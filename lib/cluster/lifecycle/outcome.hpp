@@ -32,18 +32,21 @@ struct outcome {
             done.names};
   }
 
+  /// The success or failure, without a value.
+  result<> status() const { return error ? failure(error, reason) : result<>(); }
+
   /// Converts to the public result type. `Value` selects the fields that become the result's value.
   template <class Value>
   result<Value> as() && {
-    result<Value> output;
-    output.error = error;
-    if (error) output.message = reason.empty() ? error.message() : std::move(reason);
-    if constexpr (std::is_same_v<Value, std::size_t>) output.value = count;
-    if constexpr (std::is_same_v<Value, member_names>) output.value = std::move(lagging);
-    if constexpr (std::is_same_v<Value, leave_report>) output.value = {count, std::move(lagging)};
-    if constexpr (std::is_same_v<Value, query_result>) output.value = std::move(replies);
-    if constexpr (std::is_same_v<Value, inspection>) output.value = std::move(inspected);
-    return output;
+    if constexpr (std::is_same_v<Value, peer_confirmations>) {
+      return peer_confirmations{status(), count, lagging};  // The value itself carries the error.
+    } else {
+      if (error) return failure(status());
+      if constexpr (std::is_void_v<Value>) return {};
+      if constexpr (std::is_same_v<Value, leave_report>) return leave_report{count};
+      if constexpr (std::is_same_v<Value, query_result>) return std::move(replies);
+      if constexpr (std::is_same_v<Value, inspection>) return std::move(inspected);
+    }
   }
 };
 

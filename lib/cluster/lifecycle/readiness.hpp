@@ -90,7 +90,7 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
   if (const auto& incumbent = inputs.lifecycle.incumbent)
     return "waiting for its name, which is in use by the process at " + incumbent->to_string();
   if (!inputs.phase) return "out of the cluster";
-  if (inputs.connectivity == connectivity::refused) return "rejected by its peers";
+  if (inputs.connectivity == connectivity::rejected) return "rejected by its peers";
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
   if (inputs.lifecycle.seed_rejection)

@@ -54,7 +54,7 @@ void respond_with_condition(cluster_driver& driver, const incoming_query& query)
   std::string& text = condition.component_reports;
   if (const std::size_t size = condition.encode().size(); size > query.max_response_size)
     text.resize(text.size() - std::min(text.size(), size - query.max_response_size));
-  query.respond(condition.encode());
+  query.respond(condition.encode()).or_throw();
 }
 
 }  // namespace lifering::cluster_detail

@@ -59,8 +59,8 @@ void add_gauges(const measurements& now, metric_table& out) {
             "Local health score of this member (Lifeguard). 0 is healthy; higher values indicate "
             "degradation.",
             now.local_health);
-  for (const auto state :
-       {connectivity::alone, connectivity::joined, connectivity::refused, connectivity::isolated}) {
+  for (const auto state : {connectivity::alone, connectivity::joined, connectivity::rejected,
+                           connectivity::isolated}) {
     out.add("connectivity", to_string(state),
             "Connectivity state of this member: 1 for the current state, 0 for all other states.",
             false, now.connectivity == state);
@@ -156,7 +156,7 @@ void add_application_counters(const measurements& now, metric_table& out) {
             "Total number of incoming messages dropped because the queue was full or no listener "
             "was registered. The sender is not notified.",
             now.events.messages_dropped);
-  out.count("messages_refused",
+  out.count("messages_rejected",
             "Total number of reliable messages rejected because the queue was full or no listener "
             "was registered.",
             now.events.messages_rejected);
@@ -165,7 +165,7 @@ void add_application_counters(const measurements& now, metric_table& out) {
   out.count("log_lines_dropped",
             "Total number of log lines dropped because the log sink could not keep up.",
             now.log_lines_dropped);
-  out.count("evictions",
+  out.count("declared_failed",
             "Total number of times this member learned that its peers had declared it failed.",
             now.times_declared_failed);
   out.count("publications", "Total number of membership snapshots published to the application.",

@@ -108,7 +108,7 @@ void status_log::connectivity(lifering::connectivity current, bool is_rejected_b
                               const endpoint& self, std::span<const swim::seed_report> seeds,
                               base::time_point now) {
   // Its peers are then rejected too, and don't make it a member of a serving cluster.
-  if (is_rejected_by_seed) current = connectivity::refused;
+  if (is_rejected_by_seed) current = connectivity::rejected;
   // Every member is alone when it starts, so being alone is logged only after it has lasted for a
   // minute.
   if (std::exchange(connectivity_, current) != current)
@@ -119,7 +119,7 @@ void status_log::connectivity(lifering::connectivity current, bool is_rejected_b
   if (current == connectivity::isolated) line = "This member is isolated: no peers are responding";
   if (is_rejected_by_seed) {
     line = "This member is rejected by a serving seed, and is not ready";
-  } else if (current == connectivity::refused) {
+  } else if (current == connectivity::rejected) {
     line =
         "This member is rejected by its peers and owns no keys. Check that peers can reach its "
         "advertised address, " +

@@ -88,9 +88,10 @@ void own_pins::on_request(const incoming_query& query) {
                 "Updating this member's pins at the request of member " + base::quoted(query.from) +
                     " at " + query.source.to_string() + '.');
   driver_.change_claims(*change, [this, query](const outcome& done) {
-    if (!done.reason.empty()) return query.respond(done.reason.substr(0, query.max_response_size));
+    if (!done.reason.empty())
+      return query.respond(done.reason.substr(0, query.max_response_size)).or_throw();
     save([query, response = std::to_string(driver_.gossiped_record().incarnation)] {
-      query.respond(response);
+      query.respond(response).or_throw();
     });
   });
 }

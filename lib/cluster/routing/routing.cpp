@@ -16,9 +16,10 @@ namespace {
 /// Returns an error unless the ring uses the placement `slots`, the only one that supports pins.
 result<> require_slots(const ring_table& ring) {
   if (ring.placement().kind == placement_kind::slots) return {};
-  return {errc::invalid_placement,
-          "pins, claims and dedicated members require the slots placement, but the cluster uses " +
-              ring.placement().text()};
+  return failure(
+      errc::invalid_placement,
+      "pins, claims and dedicated members require the slots placement, but the cluster uses " +
+          ring.placement().text());
 }
 
 /// Lists all keys that are pinned to a member, with their owners on the ring of that service.
@@ -89,19 +90,20 @@ class pin_change {
   }
 
   result<> check_pin(const std::string& name) const {
-    if (key_.empty()) return {errc::empty_key, "cannot pin an empty key"};
+    if (key_.empty()) return failure(errc::empty_key, "cannot pin an empty key");
     const ring_node pinned{.name = name, .claims = {.pins = {{key_, 0}}}};
     if (const auto found = ring_detail::check_claims(placement_options::slots(), pinned))
-      return {found->code, found->text};
+      return failure(found->code, found->text);
     const ring_snapshot ring = driver_.publisher().snapshot({});
     if (auto suitable = require_slots(ring); !suitable) return suitable;
     for (const pin_status& other : pins_on(driver_, {})) {
       if (other.segment != ring.segment(key_) || other.key == key_ || other.member == name)
         continue;
-      return {errc::pin_conflict, "key " + base::quoted(key_) + " is in the same ring segment as " +
-                                      base::quoted(other.key) + ", which is pinned to " +
-                                      base::quoted(other.member) + "; unpin " +
-                                      base::quoted(other.key) + " first"};
+      return failure(errc::pin_conflict, "key " + base::quoted(key_) +
+                                             " is in the same ring segment as " +
+                                             base::quoted(other.key) + ", which is pinned to " +
+                                             base::quoted(other.member) + "; unpin " +
+                                             base::quoted(other.key) + " first");
     }
     return {};
   }
@@ -112,17 +114,17 @@ class pin_change {
                       const step_handler& then) const {
     const auto target = find_member(*driver_.publisher().records(), name);
     if (!target)
-      return then({errc::unknown_member, "no active member is named " + base::quoted(name)});
+      return then(failure(errc::unknown_member, "no active member is named " + base::quoted(name)));
     const auto on_replies = [=, *this](const result<query_result>& replies) {
-      if (!replies) return then({replies.error, replies.message});
-      if (replies.value.responses.empty())
-        return then({errc::timed_out,
-                     "timed out waiting for a response from member " + base::quoted(name)});
-      await_change(target, replies.value.responses.begin()->second, then);
+      if (!replies) return then(replies);
+      if (replies->responses.empty())
+        return then(failure(errc::timed_out,
+                            "timed out waiting for a response from member " + base::quoted(name)));
+      await_change(target, replies->responses.begin()->second, then);
     };
     if (change.size() + pin_topic.size() > driver_.state().max_query_payload)
-      return then(
-          {errc::invalid_claim, "the key is too long to fit in a datagram (limits.datagram)"});
+      return then(failure(errc::invalid_claim,
+                          "the key is too long to fit in a datagram (limits.datagram)"));
     const auto time_left = std::chrono::ceil<milliseconds>(deadline_ - steady_now());
     query_request(driver_, {std::string(pin_topic), change, {name}}, time_left)
         .begin(base::continue_with<result<query_result>>(on_replies));
@@ -137,7 +139,8 @@ class pin_change {
     // check_pin() has ruled out all errors except that the member has no room for another pin.
     std::uint64_t incarnation = 0;
     if (!base::parse_number(response, incarnation))
-      return then({errc::too_many_claims, "member " + name + " rejected the change: " + response});
+      return then(
+          failure(errc::too_many_claims, "member " + name + " rejected the change: " + response));
     // Wait until gossip has brought us the version of the member's record that contains the change,
     // or a later one. We compare versions (incarnation numbers) instead of looking for the pin,
     // because another request may already have removed the pin again.
@@ -151,9 +154,10 @@ class pin_change {
     };
     const auto on_wait_ended = [name, then](bool is_shown) {
       if (is_shown) return then({});
-      then({errc::timed_out, "member " + name +
-                                 " applied the pin change, but this member timed out waiting for "
-                                 "the update to arrive through gossip"});
+      then(failure(errc::timed_out,
+                   "member " + name +
+                       " applied the pin change, but this member timed out waiting for "
+                       "the update to arrive through gossip"));
     };
     driver_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
@@ -169,10 +173,10 @@ class pin_change {
     const auto on_wait_ended = [=, *this](bool) {
       const auto pins = current_pins();
       if (!pins.empty() && pins.front().member == name) return then({});
-      then({errc::pin_conflict,
-            "the pin for key " + base::quoted(key_) +
-                " was modified concurrently; the key is now " +
-                (pins.empty() ? "not pinned" : "pinned to " + base::quoted(pins.front().member))});
+      then(failure(
+          errc::pin_conflict,
+          "the pin for key " + base::quoted(key_) + " was modified concurrently; the key is now " +
+              (pins.empty() ? "not pinned" : "pinned to " + base::quoted(pins.front().member))));
     };
     driver_.await_members(is_stable, deadline_, base::continue_with<bool>(on_wait_ended));
   }
@@ -182,16 +186,16 @@ class pin_change {
     if (!pins.empty()) {
       const std::vector<member_pin> others(pins.begin() + 1, pins.end());
       const auto on_response = [=, *this](result<> changed) {
-        changed || changed.error == errc::unknown_member ? unpin_at(others, then) : then(changed);
+        changed || changed.error() == errc::unknown_member ? unpin_at(others, then) : then(changed);
       };
       return request_change(pins.front().member, pin_request(pin_action::unpin, key_), on_response);
     }
     for (const member& gone : driver_.observed().tombstones()) {
       if (gone.state != member_state::failed || !generation_of_pin(gone, key_)) continue;
-      return then({errc::unreachable, base::quoted(key_) + " is still pinned to " +
-                                          base::quoted(gone.name) +
-                                          ", which has failed; retry when that member recovers, or "
-                                          "remove it with force-leave"});
+      return then(failure(errc::unreachable,
+                          base::quoted(key_) + " is still pinned to " + base::quoted(gone.name) +
+                              ", which has failed; retry when that member recovers, or "
+                              "remove it with force-leave"));
     }
     then({});
   }

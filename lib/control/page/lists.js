@@ -80,7 +80,7 @@ function describeEvent({ event, member, restarted, changed = [] }) {
     claims: 'changed its pinned keys or assigned segments' };
   return { updated: changed.map(field => changes[field]).join(' and ') || `is at ${member.address}`,
     suspected: 'stopped responding', recovered: 'recovered', isolated: 'became isolated',
-    evicted: 'was declared failed by its peers' }[event] ?? event;
+    declared_failed: 'was declared failed by its peers' }[event] ?? event;
 }
 
 // Events of one kind that happen within three seconds are shown as one line. The line also shows the share of the keys

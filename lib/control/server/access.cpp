@@ -120,11 +120,11 @@ result<std::string> read_token_file(const std::string& path) {
   constexpr std::size_t max_bytes = 4096;
   base::secret_text content;
   if (auto found = base::read_secret_file(path, max_bytes, content))
-    return {{found->code, found->text}};
+    return failure(found->code, found->text);
   std::istringstream words{std::string(content.view())};
-  if (std::string token, more; words >> token && !(words >> more)) return {{}, token};
-  return {{errc::invalid_option, "invalid token file " + base::quoted_path(path) +
-                                     ": expected a single bearer token without spaces"}};
+  if (std::string token, more; words >> token && !(words >> more)) return token;
+  return failure(errc::invalid_option, "invalid token file " + base::quoted_path(path) +
+                                           ": expected a single bearer token without spaces");
 }
 
 }  // namespace lifering::control

@@ -67,8 +67,8 @@ void read_token_file(const flag_value& given, member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
   if (note_if_missing(given.text, settings)) return;
   const auto secret = control::read_token_file(given.text);
-  if (!secret) throw usage_error(given.source + ": " + secret.message);
-  settings.options.*Field = secret.value;
+  if (!secret) throw usage_error(given.source + ": " + secret.message());
+  settings.options.*Field = *secret;
 #else
   // In a build without lifering::control, this throws a usage_error that says so.
   read_control(given, settings);
@@ -83,7 +83,7 @@ keyring& keyring_of(member_settings& settings) {
 void read_key_file(const flag_value& given, member_settings& settings) {
   if (note_if_missing(given.text, settings)) return;
   if (const auto added = keyring_of(settings).add_file(given.text); !added)
-    throw usage_error(added.message);
+    throw usage_error(added.message());
 }
 
 void read_encryption(const flag_value& given, member_settings& settings) {

@@ -139,7 +139,8 @@ class etcd_store final : public lease_store {
     const std::string key = path(group, record.key), version = random_version();
     const json put{{"key", to_base64(key)}, {"value", to_base64(version + ' ' + record.value)}};
     const auto done = change(has_version(key, record.version), {{"request_put", put}}, timeout);
-    return {done, done.value ? std::optional(version) : std::nullopt};
+    if (!done) return failure(done);
+    return *done ? std::optional(version) : std::nullopt;
   }
 
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,

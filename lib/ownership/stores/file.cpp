@@ -37,9 +37,9 @@ class file_store final : public lease_store {
                                         const std::vector<std::string>& keys,
                                         milliseconds timeout) override {
     auto found = list(group, timeout);
-    std::erase_if(found.value, [&](const lease_record& each) {
-      return std::ranges::count(keys, each.key) == 0;
-    });
+    if (!found) return found;
+    std::erase_if(
+        *found, [&](const lease_record& each) { return std::ranges::count(keys, each.key) == 0; });
     return found;
   }
 

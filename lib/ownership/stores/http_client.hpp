@@ -295,7 +295,7 @@ template <class Work>
 auto as_json_result(const std::string& server, Work work) -> result<decltype(work())> try {
   return as_result(work);
 } catch (const nlohmann::json::exception& error) {
-  return {{errc::unreachable, server + ": failed to parse the response: " + error.what()}, {}};
+  return failure(errc::unreachable, server + ": failed to parse the response: " + error.what());
 }
 
 }  // namespace lifering::ownership_detail

@@ -10,6 +10,7 @@
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <sstream>
 #include <stdexcept>
 #include <utility>
@@ -116,8 +117,9 @@ json await_agreement_response(lifering::cluster& cluster, std::string_view text)
   if (!parse_whole_number(text, timeout))
     throw bad_command("await-agreement: expected a timeout in milliseconds, got " +
                       quote_unless_long(text));
-  const auto agreed = cluster.await_agreement(std::chrono::milliseconds(timeout));
-  return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
+  const auto peers =
+      lifering::extension(cluster).await_agreement(std::chrono::milliseconds(timeout));
+  return {{"agreed", peers.outcome.has_value()}, {"lagging", peers.lagging}};
 }
 
 json owner_response(const lifering::cluster& cluster, std::string_view key) {

@@ -130,7 +130,7 @@ class agent {
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
   /// The member has been rejected or has waited for its name. Only the listeners use this.
-  bool was_refused_ = false;
+  bool was_rejected_ = false;
   output out_;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
@@ -139,7 +139,7 @@ class agent {
 
 void agent::on_event(const lifering::event& event) {
   if (const auto* current = std::get_if<lifering::connectivity_event>(&event)) {
-    was_refused_ |= current->connectivity == lifering::connectivity::refused;
+    was_rejected_ |= current->connectivity == lifering::connectivity::rejected;
     const std::string ready =
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
@@ -148,7 +148,7 @@ void agent::on_event(const lifering::event& event) {
   // long after join(). We recognize that by a ring whose only member is ourselves.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
-    if ((!member.settings().serve_alone || was_refused_) && ring->members == 1 &&
+    if ((!member.settings().serve_alone || was_rejected_) && ring->members == 1 &&
         ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
@@ -199,14 +199,16 @@ void agent::print_ready() {
 void agent::join() {
   if (!arguments_.joins()) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  cluster_.join(arguments_.seeds, [alone = lifering::monitor(cluster_).settings().serve_alone](
-                                      const lifering::result<std::size_t>& joined) {
-    // A member normally reports that it is ready once it has joined another. The first member of a
-    // cluster finds no peer to join, so it has to report that here.
-    const bool is_first_member =
-        joined ? joined.value == 0 : alone && joined.error == lifering::errc::no_seed_responded;
-    if (is_first_member) notify_service_manager("READY=1");
-  });
+  cluster_.join(arguments_.seeds,
+                [this, alone = lifering::monitor(cluster_).settings().serve_alone](
+                    const lifering::result<>& joined) {
+                  // A member normally reports that it is ready once it has joined another. The
+                  // first member of a cluster finds no peer to join, so it has to report that here.
+                  const bool is_first_member =
+                      joined ? cluster_.members().size() == 1
+                             : alone && joined.error() == lifering::errc::no_seed_responded;
+                  if (is_first_member) notify_service_manager("READY=1");
+                });
 }
 
 int agent::run() {
@@ -242,15 +244,14 @@ void agent::reload_keys() {
   if (const auto reloaded = keys.reload(); !reloaded)
     return log(
         log_level::warning,
-        "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message);
+        "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message());
   log(log_level::info, "Reloaded the encryption keys: " + json_text(keys.ids()));
 }
 
 void agent::leave(std::string_view id) {
   notify_service_manager("STOPPING=1");
-  const auto outcome = cluster_.leave(leave_timeout);
-  const auto& [acknowledged, lagging] = outcome.value;
-  auto error = outcome.error;
+  const auto [outcome, acknowledged, lagging] = lifering::extension(cluster_).leave(leave_timeout);
+  auto error = outcome.error();
   const bool left = cluster_.self().state == lifering::member_state::left;
   // If a request to the control address has already made us leave, errc::stopped is expected.
   if (left && error == lifering::errc::stopped) error.clear();

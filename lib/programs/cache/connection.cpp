@@ -202,7 +202,7 @@ void connection::run_keyless_command(operation& current) {
     if (delay == 0) {
       auto done = [self = shared_from_this(), &current](const lifering::result<>& cleared) {
         self->complete(current, cleared ? encode(command_result{})
-                                        : cluster_failure(current.request, cleared.error));
+                                        : cluster_failure(current.request, cleared.error()));
         self->resume();
       };
       return server_.node().clear({}, posted_to(socket_.get_executor(), std::move(done)));
@@ -306,7 +306,7 @@ void connection::complete(operation& current, std::string bytes) {
 
 void connection::take_response(operation& current, lifering::result<std::string>&& encoded) {
   complete(current,
-           encoded ? std::move(encoded.value) : cluster_failure(current.request, encoded.error));
+           encoded ? std::move(*encoded) : cluster_failure(current.request, encoded.error()));
 }
 
 void connection::resume() {

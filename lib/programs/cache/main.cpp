@@ -42,7 +42,7 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
     if (const auto reloaded = keys->reload(); !reloaded)
       lifering::extension(cluster).log(
           lifering::log_level::warning,
-          "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message);
+          "Failed to reload the encryption keys; keeping the current keys: " + reloaded.message());
   }
   return signal != SIGTERM && signal != SIGINT &&
          cluster.self().state != lifering::member_state::left;
@@ -53,8 +53,8 @@ void join(lifering::cluster& cluster, const programs::member_settings& member) {
   const auto joined = cluster.join(member.seeds, join_timeout);
   // If no seed responds, we may be the first member, so we continue alone. If our name is in use,
   // we wait for it. Any other error points to a wrong configuration and ends the program.
-  if (joined.error != lifering::errc::no_seed_responded &&
-      joined.error != lifering::errc::name_in_use)
+  if (joined.error() != lifering::errc::no_seed_responded &&
+      joined.error() != lifering::errc::name_in_use)
     joined.or_throw();
 }
 

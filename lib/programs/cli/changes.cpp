@@ -137,12 +137,12 @@ int run_leave(const invocation& call) {
 
 int run_join(const invocation& call) {
   const auto response = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
-  if (response.at("responded") == 0)
+  if (response.at("members") == 1)
     return print(
         call, response,
         "The member did not join a cluster because the specified seed is its own address.");
   return print(call, response,
-               "Joined a cluster of " + response.at("members").dump() + " members.");
+               "The member is in a cluster of " + response.at("members").dump() + " members.");
 }
 
 /// `lifering force-leave`: declares that a failed member won't return.

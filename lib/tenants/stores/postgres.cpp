@@ -412,8 +412,8 @@ class postgres_states final : public state_store {
           began + std::min<base::duration>(pause_per_full_scan_time * (base::boot_time() - began),
                                            max_full_scan_pause);
     }
-    if (!ran) throw stores::store_error{ran.error, ran.message};
-    return state.has_more = ran.value;
+    if (!ran) throw stores::store_error{ran.error(), ran.message()};
+    return state.has_more = *ran;
   }
 
   /// The first parameter of `writing_sql`.

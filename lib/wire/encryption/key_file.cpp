@@ -17,7 +17,7 @@ std::string_view trimmed(std::string_view line) {
 }
 
 result<std::vector<key_ptr>> file_error(const std::string& path, const std::string& complaint) {
-  return {{errc::invalid_option, "the key file " + base::quoted_path(path) + " " + complaint}};
+  return failure(errc::invalid_option, "the key file " + base::quoted_path(path) + " " + complaint);
 }
 
 }  // namespace
@@ -45,20 +45,21 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
     keys.push_back(std::move(key));
   }
   if (keys.empty()) return file_error(path, "contains no encryption keys");
-  return {{}, std::move(keys)};
+  return keys;
 }
 
 result<std::vector<key_ptr>> load_keys(const std::string& path) {
   if (secret_key::from_text(path))
-    return {{errc::invalid_option, "expected the path of a key file, but got an encryption key"}};
+    return failure(errc::invalid_option,
+                   "expected the path of a key file, but got an encryption key");
   base::secret_text text;
   if (auto found = base::read_secret_file(path, max_key_file, text))
-    return {{found->code, found->text}};
+    return failure(found->code, found->text);
   return parse_keys(path, text.view());
 }
 
 result<> store_keys(const key_set& from, base::replacement mode) {
-  if (from.files.empty()) return {errc::invalid_option, "no key file is configured"};
+  if (from.files.empty()) return failure(errc::invalid_option, "no key file is configured");
   const auto& path = from.files.back();
   if (from.files.size() > 1)
     return file_error(path,

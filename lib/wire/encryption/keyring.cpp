@@ -29,7 +29,7 @@ result<> as_result(auto work) try {
   work();
   return {};
 } catch (const std::system_error& error) {
-  return {error.code(), error.what()};
+  return failure(error.code(), error.what());
 }
 
 bool has_key(const std::vector<key_ptr>& keys, std::string_view id) {

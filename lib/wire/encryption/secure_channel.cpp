@@ -64,8 +64,8 @@ void secure_channel::send_greeting(std::string key_id) {
 }
 
 result<> secure_channel::wrong_protocol() const {
-  return {errc::not_a_member,
-          "the peer is not using the lifering " + std::string(protocol_.name) + " protocol"};
+  return failure(errc::not_a_member,
+                 "the peer is not using the lifering " + std::string(protocol_.name) + " protocol");
 }
 
 result<> secure_channel::on_greeting(std::string_view peer_greeting) {
@@ -79,10 +79,11 @@ result<> secure_channel::on_greeting(std::string_view peer_greeting) {
   const auto peer_version = static_cast<std::uint8_t>(peer_greeting[versions_at]);
   const auto peer_oldest_reader = static_cast<std::uint8_t>(peer_greeting[versions_at + 1]);
   if (peer_version < protocol_.oldest_version || peer_oldest_reader > protocol_.version) {
-    return {errc::wrong_version,
-            "the peer uses " + std::string(protocol_.name) + " protocol version " +
-                std::to_string(peer_version) + ", which is incompatible with this node's version " +
-                std::to_string(protocol_.version) + "; upgrade one release at a time"};
+    return failure(errc::wrong_version, "the peer uses " + std::string(protocol_.name) +
+                                            " protocol version " + std::to_string(peer_version) +
+                                            ", which is incompatible with this node's version " +
+                                            std::to_string(protocol_.version) +
+                                            "; upgrade one release at a time");
   }
   result<> outcome = begin_encryption(peer_greeting);
   if (outcome) append_frame(hello_);
@@ -102,10 +103,11 @@ result<> secure_channel::begin_encryption(std::string_view peer_greeting) {
     return {};
   }
   if (is_dialer_)
-    return {errc::wrong_key, "the encryption key or mode changed during the handshake"};
-  return {errc::wrong_key,
-          is_encrypted_ ? "the peer uses an encryption key that is not in this node's keyring"
-                        : "the peer does not use encryption, but this node requires it"};
+    return failure(errc::wrong_key, "the encryption key or mode changed during the handshake");
+  return failure(errc::wrong_key,
+                 is_encrypted_
+                     ? "the peer uses an encryption key that is not in this node's keyring"
+                     : "the peer does not use encryption, but this node requires it");
 }
 
 std::optional<std::string_view> secure_channel::receive(std::span<char>& input) {
@@ -125,7 +127,7 @@ std::optional<std::string_view> secure_channel::receive(std::span<char>& input) 
   if (is_encrypted_ && crypto_aead_chacha20poly1305_ietf_decrypt(
                            bytes, nullptr, nullptr, bytes, frame.size(), nullptr, 0,
                            receiving_.next_nonce().data(), receiving_.key.data()) != 0) {
-    status_ = {errc::wrong_key, "failed to authenticate an encrypted frame"};
+    status_ = failure(errc::wrong_key, "failed to authenticate an encrypted frame");
     return std::nullopt;
   }
   awaited_ = awaited_frame::message;

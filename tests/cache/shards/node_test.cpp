@@ -50,7 +50,7 @@ struct recorder {
         if (done.began % 3 == 0) done.wrote = std::to_string(done.began);
         const auto response =
             done.wrote ? write_key(node, key, *done.wrote) : read_key(node, key, "");
-        done.saw = response.value;
+        done.saw = response.value_or("");
         done.ended = ++clock;
         if (!response) ++errors;
         const std::lock_guard lock(mutex);
@@ -112,11 +112,11 @@ TEST_CASE("a read of many keys gives each key its own result, in the order of th
   REQUIRE(results.size() == reads.size());
   for (std::size_t i = 0; i < reads.size(); ++i) {
     const auto& [key, request] = reads[i];
-    CHECK(results[i].value == (request.empty() ? "of " + key : ""));
-    CHECK((results[i].error == std::errc::io_error) == !request.empty());
+    CHECK(results[i].value_or("") == (request.empty() ? "of " + key : ""));
+    CHECK((results[i].error() == std::errc::io_error) == !request.empty());
   }
   REQUIRE(b.node.leave(long_wait));
-  CHECK(read_all(b.node).back().error == errc::stopped);
+  CHECK(read_all(b.node).back().error() == errc::stopped);
 }
 
 TEST_CASE("when an owner stops, its backup takes over its entries, even one of the maximum size") {
@@ -131,7 +131,7 @@ TEST_CASE("when an owner stops, its backup takes over its entries, even one of t
   b.member.stop();
   REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
   CHECK((read_key(a.node, key, "").or_throw() == value));
-  CHECK(read_key(b.node, key, "").error == errc::stopped);
+  CHECK(read_key(b.node, key, "").error() == errc::stopped);
   CHECK(wait_for<lifering::result<>>([&](auto done) { a.node.clear({}, done); }));
   CHECK(a.entries.used().entries == 0);
 }
@@ -192,7 +192,7 @@ TEST_CASE("a node doesn't bootstrap a new cache while a connected seed has yet t
   }));
   register_store entries;
   detail::node_driver node(member, entries, long_timeouts());
-  CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
+  CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error() == errc::timed_out);
 
   slow_seed.close();
   connection.close();
@@ -334,11 +334,11 @@ TEST_CASE("a node reports errors for a port in use, a store that throws, and cal
           {.name = "second", .bind = a.member.self().services["lifering.port.cache"]}),
       Catch::Matchers::ContainsSubstring("choose another port with cache_node_options::bind"));
   const auto failed = write_key(a.node, "key", "throw");
-  CHECK(failed.error == std::errc::io_error);
-  CHECK(failed.message == "the store threw an exception");
+  CHECK(failed.error() == std::errc::io_error);
+  CHECK(failed.message() == "the store threw an exception");
   CHECK(a.node.leave(long_wait));
-  CHECK(write_key(a.node, "key", "").error == errc::stopped);
-  CHECK(a.node.wait_balanced(long_wait).error == errc::stopped);
+  CHECK(write_key(a.node, "key", "").error() == errc::stopped);
+  CHECK(a.node.wait_balanced(long_wait).error() == errc::stopped);
 }
 
 TEST_CASE("the options and the state of a node can be printed") {

@@ -82,7 +82,7 @@ TEST_CASE("leave() fails if the node is removed before its handoff is complete")
   // On a machine that stalls, it may have been removed even before it began to leave.
   const bool was_removed_before = world.c.node->stats().resets != 0;
   world.network.heal();
-  CHECK((left.get().error == lifering::errc::unreachable || was_removed_before));
+  CHECK((left.get().error() == lifering::errc::unreachable || was_removed_before));
 }
 
 TEST_CASE("on the in-memory network, each cache node of a member needs a separate port") {

@@ -220,7 +220,7 @@ TEST_CASE("serve_when_joined() serves if no seed responds, and leaves if a seed 
   CHECK(member.ended.at(second_call).error == member.seed_error);
   CHECK(member.is_ready() == !is_rejected);
   CHECK(member.lifecycle->ending().cause ==
-        (is_rejected ? end_cause::refused : end_cause::stopped));
+        (is_rejected ? end_cause::rejected : end_cause::stopped));
 }
 
 TEST_CASE("a new phase is gossiped only after the member's own ring has it", "[lifecycle]") {
@@ -308,7 +308,7 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   CHECK(reason_to_distrust_ring(now, config, true) == "isolated");
   now.connectivity = connectivity::alone;  // Proxies need the table of the last survivor.
   CHECK(reason_to_distrust_ring(now, config, true).empty());
-  now.connectivity = connectivity::refused;
+  now.connectivity = connectivity::rejected;
   CHECK_FALSE(compute_readiness(now, config));
 }
 

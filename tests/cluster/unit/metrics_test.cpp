@@ -31,9 +31,9 @@ TEST_CASE("each measurement of the cluster object has its own metric", "[metrics
   std::istringstream lines(
       "events_queued 1,events_delivered_total 2,events_merged_total 3,callbacks_thrown_total 4,"
       "message_bytes_queued 5,messages_delivered_total 6,messages_dropped_total 7,"
-      "messages_refused_total 8,publications_total 9,long_builds_total 10,"
+      "messages_rejected_total 8,publications_total 9,long_builds_total 10,"
       "batches_gathered_total 11,members_alive 12,members_suspect 13,members_failed 14,"
-      "members_unreplaced 15,members_left 16,local_health 17,evictions_total 18,"
+      "members_unreplaced 15,members_left 16,local_health 17,declared_failed_total 18,"
       "peers_agreeing 19,peers_differing 20,peers_unheard 21");
   for (std::string line; std::getline(lines, line, ',');)
     CHECK_THAT(page, Catch::Matchers::ContainsSubstring("\nlifering_" + line + '\n'));

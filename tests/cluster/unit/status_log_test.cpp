@@ -49,7 +49,7 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
   CHECK(lines_after(connectivity::alone, 119s) == 1);
   CHECK(lines_after(connectivity::alone, 120s) == 2);
   CHECK(lines_after(connectivity::joined, 200s) == 2);
-  CHECK(lines_after(connectivity::refused, 201s) == 3);
+  CHECK(lines_after(connectivity::rejected, 201s) == 3);
   CHECK(test.log.contains(
       "owns no keys. Check that peers can reach its advertised address, 10.0.0.1:7946"));
 }

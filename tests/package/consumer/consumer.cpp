@@ -121,7 +121,7 @@ bool a_member_joins_and_leaves() {
   bool has_joined = false;
   bool leave_acknowledged = false;
   const auto after_leave = [&](const lifering::result<lifering::leave_report>& left) {
-    leave_acknowledged = left && left.value.acknowledged == 1;
+    leave_acknowledged = left && left->acknowledged == 1;
   };
   const auto after_join = [&](const lifering::result<>& joined) {
     has_joined = joined && second.members().size() == 2;
