@@ -61,7 +61,7 @@ pids[0]=$!
 until (: <>"/dev/tcp/$host/11400") 2>/dev/null; do sleep 0.05; kill -0 $!; done
 start 1 1 --threads 1
 start 2 2 --threads 2
-for n in 3 4 5; do start $n 3; done
+for n in 3 4 5; do start $n 3 --threads 1; done
 for _ in {1..9}; do
   base=$(cost 0)
   echo "$base" >>"$work/memcached"

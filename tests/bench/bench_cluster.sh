@@ -1,22 +1,24 @@
 #!/usr/bin/env bash
-# Runs three clusters, each in one process, and prints a table that compares them:
+# Runs four clusters, each in one process, and prints a table that compares them:
 #
-#   lifering    with encryption
-#   matched     hashicorp/memberlist with encryption and with lifering's probe interval and timeout
-#   default     hashicorp/memberlist as it is by default: half as many probes, and no encryption
+#   lifering        with encryption
+#   defaults        hashicorp/memberlist as it is by default: half as many probes, and no encryption
+#   equal-probes    memberlist with encryption, and with lifering's probe interval and probe timeout
+#   equal-timeouts  the same, and with lifering's suspicion multiplier
 #
 #   tests/bench/bench_cluster.sh [--tree BUILD] [--members N] [--kills K] [--idle S] [--loss PERCENT] [--limit S]
-#                                [--only lifering|matched|default] [--plot FILE.svg]
+#                                [--starve S] [--only CLUSTER] [--plot FILE.svg]
 #
 # The build tree (default build/release) needs -DLIFERING_BUILD_BENCHMARKS=ON; memberlist comes from Debian's packages
 # golang-go and golang-github-hashicorp-memberlist-dev. As root, each cluster gets a separate network namespace, and
 # they run side by side, started a few seconds apart. With --loss, the loopback device there drops that share of all
 # packets (needs nftables). K processes crash on a running host, and K more on an unreachable one, which doesn't
 # even report a closed port. What isn't complete after --limit seconds (120) is given up. Use an otherwise idle machine.
+# With --starve, starved_members.py runs afterwards for S seconds, and adds its false reports to the table and the chart.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-tree=$root/build/release members=100 kills=20 idle=15 loss=0 limit=120 only= plot=
+tree=$root/build/release members=100 kills=20 idle=15 loss=0 limit=120 starve=0 only= plot=
 while (($# > 0)); do
   case $1 in
     --tree) tree=$2 ;;
@@ -25,9 +27,10 @@ while (($# > 0)); do
     --idle) idle=$2 ;;
     --loss) loss=$2 ;;
     --limit) limit=$2 ;;
+    --starve) starve=$2 ;;
     --only) only=$2 ;;
     --plot) plot=$(realpath -m "$2") ;;
-    *) sed -n '2,15p' "$0" >&2 && exit 2 ;;
+    *) sed -n '2,17p' "$0" >&2 && exit 2 ;;
   esac
   shift 2
 done
@@ -43,8 +46,7 @@ fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-cp "$root/tests/bench/yardstick/memberlist/main.go" "$work/"
-(cd "$work" && GO111MODULE=off GOPATH=/usr/share/gocode:$work/go go build -o memberlist main.go)
+GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$work/memberlist" "$root/tests/bench/yardstick/memberlist/main.go"
 
 # A separate namespace in any case, so that nothing else counts as traffic.
 inside='ip link set lo up
@@ -75,8 +77,13 @@ run() {
   fi
 }
 run lifering "$ours" -encryption 1
-run matched "$work/memberlist" -encryption 1 -like-lifering
-run default "$work/memberlist"
+run defaults "$work/memberlist"
+run equal-probes "$work/memberlist" -encryption 1 -configuration equal-probes
+run equal-timeouts "$work/memberlist" -encryption 1 -configuration equal-timeouts
 wait
+if [[ $starve != 0 ]]; then
+  python3 "$root/tests/bench/starved_members.py" "$tree/bin/lifering-agent" --seconds "$starve" --results "$work"
+  echo
+fi
 
 python3 "$root/tests/bench/compare_clusters.py" "$members" "$loss" "$plot" "${results[@]}"

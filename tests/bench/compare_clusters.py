@@ -1,17 +1,32 @@
-"""Puts what bench_cluster and its yardstick printed side by side: a table, and a picture of the crashes.
+"""Puts what bench_cluster and its yardstick printed side by side: a table, and a chart of detection times and false reports.
 
     compare_clusters.py MEMBERS LOSS PICTURE RESULT...
 
 Each result file is named as one of the keys of RUNS. An empty PICTURE means none.
 """
+import collections
 import json
 import os
 import statistics
+import subprocess
 import sys
 
-# The title and the colour of each kind of run.
-RUNS = {"lifering": ("lifering", "#0b6e4f"), "matched": ("memberlist, matched", "#5b4b9e"),
-        "default": ("memberlist, default", "#b3541e")}
+Style = collections.namedtuple("Style", "title colour")
+RUNS = {"lifering": Style("lifering", "#0b6e4f"),
+        "defaults": Style("memberlist, defaults", "#b3541e"),
+        "equal-probes": Style("memberlist, equal probes", "#5b4b9e"),
+        "equal-timeouts": Style("memberlist, equal probes and timeouts", "#1f6fb2")}
+
+
+def memberlist_version():
+    package = subprocess.check_output(["dpkg-query", "-Wf", "${Version}", "golang-github-hashicorp-memberlist-dev"], text=True)
+    return package.split("-")[0]
+
+
+def starvation(runs):
+    """Describes the experiment of starved_members.py, or returns None if it was not run."""
+    rows = runs[0][2].get("starved")
+    return rows and f"{rows[0]['starved']} of {rows[0]['n']} members starved"
 
 
 def read(path):
@@ -62,41 +77,51 @@ def table(runs, members, loss):
     rows += [("crash known to all survivors, median / worst", lambda r: spread(r.get("crash"))),
              ("the same, unreachable host", lambda r: spread(r.get("mute"))),
              ("failures reported about healthy members", lambda r: str(r["end"][0]["wrong_failures"]))]
+    if starvation(runs):
+        rows.append((f"the same, with {starvation(runs)}", lambda r: f"{r['starved'][0]['about_healthy']:,}"))
     titles = " | ".join(title for title, _, _ in runs)
-    print(f"| {members} members in one process{under} | {titles} |\n|---|" + "--:|" * len(runs))
+    print(f"| {members} members in one process{under}, memberlist {memberlist_version()} | {titles} |\n|---|" + "--:|" * len(runs))
     for what, of in rows:
         print(f"| {what} | " + " | ".join(of(run) for _, _, run in runs) + " |")
 
 
+def panel(left, heading, unit, series):
+    """Draws a bar for the median of each (colour, values), and a mark for each of several values."""
+    end = max((value for _, values in series for value in values), default=0) or 1
+    scale = 140 / end
+    yield f'<text x="{left}" y="56" font-weight="bold">{heading[0]}</text><text x="{left}" y="72">{heading[1]}</text>'
+    for row, (colour, values) in enumerate(series):
+        if not values:
+            continue
+        y, median = row_position(row), statistics.median(values)
+        yield f'<rect x="{left}" y="{y - 9}" width="{max(median * scale, 1):.1f}" height="18" fill="{colour}" fill-opacity="0.4"/>'
+        if len(values) > 1:
+            yield from (f'<circle cx="{left + value * scale:.1f}" cy="{y}" r="2" fill="{colour}"/>' for value in values)
+        yield f'<text x="{left + max(values) * scale + 8:.1f}" y="{y + 4}">{unit(median)}</text>'
+
+
+def row_position(row):
+    return 96 + 28 * row
+
+
 def plot(path, runs, members):
-    """One strip for each program and kind of crash, a mark for each crash at the time when all knew it."""
-    strips = [("All members join", "join", "all_see_all_s"), ("Process crash", "crash", "all_s"),
-              ("Host unreachable", "mute", "all_s")]
-    times = [r[key] for _, what, key in strips for _, _, run in runs for r in run.get(what, [])]
-    width, left, step = 860, 330, 26
-    end = max(times) * 1.05
-    x = lambda t: left + (width - left - 20) * t / end
-    out, y = [], 60
-    out.append(f'<text x="12" y="28" font-size="16">{members} members: time until all members detect the change</text>')
-    for title, what, key in strips:
-        out.append(f'<text x="12" y="{y + 18}" font-weight="bold">{title}</text>')
-        for name, colour, run in runs:
-            out.append(f'<text x="{left - 12}" y="{y + 5}" text-anchor="end">{name}</text>')
-            out.append(f'<line x1="{left}" y1="{y}" x2="{width - 20}" y2="{y}" stroke="#ddd"/>')
-            for r in run.get(what, []):
-                fill = colour if r["complete"] else "none"
-                out.append(f'<circle cx="{x(r[key]):.1f}" cy="{y}" r="5" fill="{fill}" fill-opacity="0.6" '
-                           f'stroke="{colour}"/>')
-            y += step
-        y += 18
-    unit = next(u for u in (0.5, 1, 2, 5, 10, 20, 50, 100) if end / u <= 10)
-    for i in range(int(end / unit) + 1):
-        t = i * unit
-        out.append(f'<line x1="{x(t):.1f}" y1="46" x2="{x(t):.1f}" y2="{y - 20}" stroke="#eee"/>')
-        out.append(f'<text x="{x(t):.1f}" y="{y}" text-anchor="middle">{t:g} s</text>')
+    """One row for each cluster, with its detection times next to its false reports."""
+    known_to_all = f"known to all of {members} members"
+    panels = [(("Crashed process", known_to_all), seconds, "crash", "all_s"),
+              (("Unresponsive member", known_to_all), seconds, "mute", "all_s")]
+    if starvation(runs):
+        panels.append((("False failure reports", f"with {starvation(runs)}"), "{:,}".format, "starved", "about_healthy"))
+    left, step = 270, 210
+    out = [f'<text x="12" y="26" font-size="16">lifering and memberlist {memberlist_version()} (lower is better)</text>']
+    for row, (title, _, _) in enumerate(runs):
+        out.append(f'<text x="{left - 12}" y="{row_position(row) + 4}" text-anchor="end">{title}</text>')
+    for column, (heading, unit, what, key) in enumerate(panels):
+        if not all(r.get("complete", True) for _, _, run in runs for r in run.get(what, [])):
+            sys.exit("No chart was drawn, because a failure was not detected in time. Increase --limit.")
+        out += panel(left + step * column, heading, unit, [(colour, [r[key] for r in run.get(what, [])]) for _, colour, run in runs])
     with open(path, "w") as file:
-        file.write(f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {y + 14}" font-family="sans-serif" '
-                   f'font-size="12"><rect width="100%" height="100%" fill="white"/>' + "".join(out) + "</svg>\n")
+        file.write(f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {left + step * len(panels)} {row_position(len(runs))}" '
+                   'font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="white"/>' + "".join(out) + "</svg>\n")
 
 
 if __name__ == "__main__":

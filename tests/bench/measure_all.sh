@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures the sections "Membership and failure detection" and "Ring lookups" of examples/guide/measurements.md, in
-# about 15 minutes. Needs root and an otherwise idle machine.
+# about 25 minutes. Needs root and an otherwise idle machine.
 #
 #   tests/bench/measure_all.sh [BUILD TREE [OUTPUT DIRECTORY]]     default build/release and its subdirectory measurements
 #
@@ -39,13 +39,13 @@ join_only() { isolated "$tree/bin/bench_cluster" -idle 0 -kills 0 "$@"; }
 echo "Measuring what needs the processors." >&2
 for members in 100 100 100 300 500 1000; do into many join_only -n $members -encryption 1; done
 into many join_only -n 1000 -encryption 0
+into cluster compare --kills 10 --starve 90 --plot "$out/cluster.svg"
 into ring bash "$here/bench_ring.sh" "$tree"
 into balance bash "$here/ring_shares.sh" "$tree"
 
 echo "Measuring what mostly waits, for eleven minutes." >&2
 into loss compare --members 60 --loss 20 --idle 600 --kills 5 --only lifering &
 sleep 10
-into cluster compare --kills 10 --plot "$out/cluster.svg"
 {
   into unreachable unplug_hosts
   into unreachable unplug_hosts --tolerated-outage 1000

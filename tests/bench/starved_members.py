@@ -2,11 +2,12 @@
 
     python3 tests/bench/starved_members.py AGENT [--members N] [--starved K] [--pause S] [--run S] [--seconds S]
 
-This is the "Interval" experiment of the Lifeguard paper (Dadgar, Phillips and Currey, 2018) on real processes. Three
+This is the "Interval" experiment of the Lifeguard paper (Dadgar, Phillips and Currey, 2018) on real processes. Four
 clusters run side by side. In each, K members are repeatedly stopped with SIGSTOP and briefly continued, all at the
 same moments. Every member's report counts. Requires root, golang-go and golang-github-hashicorp-memberlist-dev.
 """
 import argparse
+import json
 import os
 import pathlib
 import signal
@@ -19,24 +20,21 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 import namespaces
 from agents import Agent
+from compare_clusters import RUNS
 from servers import wait_until
 
 
 def start_clusters(agent, memberlist, size, clusters):
-    def lifering_command(name, port, seed):
-        return [agent, "--name", name, "--cluster", "bench", "--bind", f"127.0.0.1:{port}", "--join", seed, "--log", "error"]
+    def command(kind, name, port, seed):
+        if kind == "lifering":
+            return [agent, "--name", name, "--cluster", "bench", "--bind", f"127.0.0.1:{port}", "--join", seed, "--log", "error"]
+        return [memberlist, "-name", name, "-port", str(port), "-join", seed, "-configuration", kind]
 
-    def memberlist_command(*flags):
-        return lambda name, port, seed: [memberlist, "-name", name, "-port", str(port), "-join", seed, *flags]
-
-    commands = {"lifering": lifering_command,
-                "memberlist, same probe rate": memberlist_command("-like-lifering"),
-                "memberlist, defaults": memberlist_command()}
-    for number, (title, command) in enumerate(commands.items()):
+    for number, kind in enumerate(RUNS):
         first_port = 20000 + 1000 * number
-        members = clusters.setdefault(title, [])
+        members = clusters.setdefault(kind, [])
         for i in range(size):
-            members.append(Agent(f"m{i}", command(f"m{i}", first_port + i, f"127.0.0.1:{first_port}")))
+            members.append(Agent(f"m{i}", command(kind, f"m{i}", first_port + i, f"127.0.0.1:{first_port}")))
 
 
 def starve(members, pause, run, seconds):
@@ -66,10 +64,15 @@ def measure(given, clusters):
 
     starved_names = {each.name for each in starved}
     print("| | healthy members reported as failed | starved members reported as failed |\n|---|--:|--:|")
-    for title, members in clusters.items():
+    for kind, members in clusters.items():
         reports = [name for each in members for name in each.failures]
         about_starved = sum(name in starved_names for name in reports)
-        print(f"| {title} | {len(reports) - about_starved:,} | {about_starved:,} |")
+        about_healthy = len(reports) - about_starved
+        print(f"| {RUNS[kind].title} | {about_healthy:,} | {about_starved:,} |")
+        if given.results:
+            row = {"what": "starved", "n": given.members, "starved": given.starved, "about_healthy": about_healthy}
+            with open(given.results / kind, "a") as file:
+                print(json.dumps(row), file=file)
 
 
 if __name__ == "__main__":
@@ -80,6 +83,7 @@ if __name__ == "__main__":
     parser.add_argument("--pause", type=float, default=4, help="seconds for which they are stopped each time")
     parser.add_argument("--run", type=float, default=0.02, help="seconds for which they run in between")
     parser.add_argument("--seconds", type=float, default=90, help="the duration of the experiment")
+    parser.add_argument("--results", type=pathlib.Path, help="a directory of result files for compare_clusters.py to append to")
     started = {}
     try:
         measure(parser.parse_args(), started)

@@ -1,7 +1,6 @@
 // The work of bench_cluster, done by hashicorp/memberlist: a cluster in one process on loopback, one
 // JSON object a line. The flags and the lines are those of bench_cluster.cpp, which says what they
-// mean. memberlist has its LAN configuration; with `-like-lifering` it probes at the interval and
-// with the timeout of lifering's LAN profile.
+// mean. `-configuration` selects memberlist's settings.
 package main
 
 import (
@@ -10,7 +9,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strings"
@@ -18,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"../configurations"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -30,8 +29,7 @@ var (
 	port  = flag.Int("port", 20000, "first port")
 	limit = flag.Int("limit", 120, "seconds that anything is waited for")
 
-	encryption   = flag.Int("encryption", 0, "whether packets are encrypted (AES-256-GCM)")
-	likeLifering = flag.Bool("like-lifering", false, "probe every 500 ms, with a timeout of 200 ms")
+	encryption = flag.Int("encryption", 0, "whether packets are encrypted (AES-256-GCM)")
 )
 
 // The events that one member has reported.
@@ -83,16 +81,12 @@ func build() *testbed {
 	key := make([]byte, 32)
 	rand.Read(key)
 	for i := 0; i < *size; i++ {
-		config := memberlist.DefaultLANConfig()
+		config := configurations.Selected()
 		config.Name = nameOf(i)
 		config.BindAddr, config.AdvertiseAddr = "127.0.0.1", "127.0.0.1"
 		config.BindPort, config.AdvertisePort = *port+i, *port+i
-		config.LogOutput = io.Discard
 		if *encryption != 0 {
 			config.SecretKey = key
-		}
-		if *likeLifering {
-			config.ProbeInterval, config.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
 		}
 		w := &witness{lost: map[string]time.Time{}}
 		config.Events = w
@@ -108,13 +102,17 @@ func build() *testbed {
 
 func (v *testbed) join() {
 	since, used := time.Now(), processor()
+	// As in bench_cluster.cpp, all members join concurrently, and retry after an error.
+	seeds := []string{fmt.Sprintf("127.0.0.1:%d", *port)}
 	for _, member := range v.members[1:] {
-		if time.Since(since) >= time.Duration(*limit)*time.Second {
-			break
-		}
-		if _, err := member.Join([]string{fmt.Sprintf("127.0.0.1:%d", *port)}); err != nil {
-			fmt.Fprintln(os.Stderr, "join:", err)
-		}
+		go func(member *memberlist.Memberlist) {
+			for {
+				if _, err := member.Join(seeds); err == nil {
+					return
+				}
+				time.Sleep(200 * time.Millisecond)
+			}
+		}(member)
 	}
 	issued := time.Since(since)
 	complete := false
@@ -130,7 +128,7 @@ func (v *testbed) join() {
 }
 
 func (v *testbed) rest() {
-	time.Sleep(5 * time.Second)
+	time.Sleep(12 * time.Second) // As long as bench_cluster.cpp waits.
 	used := processor()
 	bytes, packets := loopback()
 	time.Sleep(time.Duration(*idle) * time.Second)

@@ -4,18 +4,17 @@ package main
 import (
 	"flag"
 	"fmt"
-	"io"
 	"log"
 	"time"
 
+	"../configurations"
 	"github.com/hashicorp/memberlist"
 )
 
 var (
-	name         = flag.String("name", "", "the member's name")
-	port         = flag.Int("port", 7946, "the port to listen on")
-	seed         = flag.String("join", "", "the address of the seed")
-	likeLifering = flag.Bool("like-lifering", false, "probe every 500 ms, with a timeout of 200 ms")
+	name = flag.String("name", "", "the member's name")
+	port = flag.Int("port", 7946, "the port to listen on")
+	seed = flag.String("join", "", "the address of the seed")
 )
 
 type eventPrinter struct{}
@@ -30,15 +29,11 @@ func (eventPrinter) NotifyUpdate(*memberlist.Node)     {}
 
 func main() {
 	flag.Parse()
-	config := memberlist.DefaultLANConfig()
+	config := configurations.Selected()
 	config.Name = *name
 	config.BindAddr = "127.0.0.1"
 	config.BindPort, config.AdvertisePort = *port, *port
 	config.Events = eventPrinter{}
-	config.LogOutput = io.Discard
-	if *likeLifering {
-		config.ProbeInterval, config.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
-	}
 	member, err := memberlist.Create(config)
 	if err != nil {
 		log.Fatal(err)
