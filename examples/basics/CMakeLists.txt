@@ -42,9 +42,12 @@ else()
   message(STATUS "Skipping example reshard: requires SQLite")
 endif()
 
-# The quick start in the top-level README.md
+# The top-level README.md
 guide_program(quick_start)
 lifering_program(route_request SOURCES route_request.cpp)
+if(TARGET lifering::cache)
+  guide_program(shared_cache LINKS lifering::cache)
+endif()
 
 lifering_program(hello_cluster SOURCES hello_cluster.cpp)
 

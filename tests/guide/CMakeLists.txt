@@ -23,7 +23,7 @@ endforeach()
 
 lifering_add_test(guide.page_checks_can_fail COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
 lifering_add_test(guide.every_option_is_listed COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/settings_test.py LABELS long)
-lifering_add_test(guide.readme_has_the_real_sizes COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py LABELS long)
+lifering_add_test(guide.stability_page_has_the_real_sizes COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py LABELS long)
 
 if(TARGET greeter)
   lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
