@@ -213,6 +213,7 @@ std::vector<swim::any_input> simulated_member::advance_lifecycle() {
             [&](lifecycle_effects::incumbent_changed& what) {
               if (cluster_.trace.prints())
                 cluster_.trace.line(id_, what.incumbent ? "waits for its name" : "stops waiting");
+              if (!what.incumbent) cluster_.notify(&observer::on_name_available, id_);
             },
             [&](lifecycle_effects::left& what) {
               cluster_.notify(&observer::on_left, id_, what.result);
