@@ -18,14 +18,9 @@ import time
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from servers import HOST, PATIENCE, certify, freeze, start, wait_until
+from servers import HOST, PATIENCE, certify, freeze, import_grpc, start, wait_until
 
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit our channels.
-os.environ["no_grpc_proxy"] = HOST
-try:
-    import grpc
-except ImportError as error:
-    sys.exit(f"SKIPPED: {error}; install python3-grpcio")
+grpc = import_grpc()
 
 PROGRAM = os.path.abspath(sys.argv[1])
 DOWNTIME = float(os.environ.get("DOWNTIME", 8))

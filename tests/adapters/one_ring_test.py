@@ -15,13 +15,9 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "proxies"))
 from proxies import HOST, PATIENCE, Haproxy, Processes, eventually, fetch, skip_without
+from servers import import_grpc
 
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit our channels.
-os.environ["no_grpc_proxy"] = HOST
-try:
-    import grpc
-except ImportError as error:
-    sys.exit(f"SKIPPED: {error}; install python3-grpcio")
+grpc = import_grpc()
 
 skip_without(*Haproxy.needs)
 MEMBER, LIFERING = map(os.path.abspath, sys.argv[1:])

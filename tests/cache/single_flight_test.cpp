@@ -11,12 +11,7 @@ using namespace std::chrono_literals;
 using loader_fault = simulated_cache::loader_fault;
 
 detail::node_settings with_replicas(std::uint64_t replicas) {
-  return {{.replicas = static_cast<unsigned>(replicas),
-           .request_timeout = 2s,
-           .peer_timeout = 200ms,
-           .lease = 300ms,
-           .partition_timeout = 1min},
-          /*shard_bits=*/3};
+  return simulated(replicas, /*partition_timeout=*/1min);
 }
 
 /// Gets the key on each of three hosts, and returns what they have after that time.

@@ -39,6 +39,17 @@ def wait_until(condition, what):
     eventually(condition, lambda: f"gave up waiting until {what}")
 
 
+def import_grpc():
+    """Returns the module grpc, or skips the test."""
+    os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit our channels.
+    os.environ["no_grpc_proxy"] = HOST
+    try:
+        import grpc
+    except ImportError as error:
+        sys.exit(f"SKIPPED: {error}; install python3-grpcio")
+    return grpc
+
+
 def unread_bytes_at(address):
     """For each TCP connection that is open at this IPv4 address and port, the bytes that its process has yet to read."""
     ip, port = address.split(":")

@@ -12,15 +12,6 @@ using namespace std::chrono_literals;
 using detail::outcome;
 constexpr std::size_t host_count = shard_simulator::host_count;
 
-detail::node_settings simulated(std::uint64_t replicas) {
-  return {{.replicas = static_cast<unsigned>(replicas),
-           .request_timeout = 2s,
-           .peer_timeout = 200ms,
-           .lease = 300ms,
-           .partition_timeout = 10s},
-          /*shard_bits=*/3};
-}
-
 /// Half of the runs copy slowly, so that faults hit copies under way. The same faults last for many
 /// leases in one run, and for hardly one in another.
 detail::node_settings varied(std::uint64_t seed, std::uint64_t min_replicas) {

@@ -28,6 +28,18 @@ namespace lifering_test {
 
 namespace detail = lifering::cache_detail;
 
+/// Few shards and short timeouts, so that a short run contains many moves and expired leases.
+inline detail::node_settings simulated(
+    std::uint64_t replicas, std::chrono::seconds partition_timeout = std::chrono::seconds{10}) {
+  using namespace std::chrono_literals;
+  return {{.replicas = static_cast<unsigned>(replicas),
+           .request_timeout = 2s,
+           .peer_timeout = 200ms,
+           .lease = 300ms,
+           .partition_timeout = partition_timeout},
+          /*shard_bits=*/3};
+}
+
 class shard_simulator {
  public:
   static constexpr std::size_t host_count = 6;
