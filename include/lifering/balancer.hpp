@@ -20,7 +20,8 @@
 //   - If peers have spare capacity, a shared tenant is spread across zones, and any other tenant
 //     stays in its zone.
 //   - A pinned key never moves. A member accepts no tenants while it is joining, draining,
-//     dedicated or paused.
+//     dedicated or paused, or while one of its ownership groups may not hold keys. The balancer
+//     pauses while a lease store is slow.
 //   - If a member takes over a tenant but then serves far less of its load than expected, it
 //     returns the tenant after three rounds, or about 3 s if that is longer. Unless the tenant was
 //     small, the member also backs off.

@@ -7,11 +7,12 @@
 // Guarantees:
 //   - Once nothing moves, a key is cached on the member that cluster::owner() returns for it, if
 //     that member has a cache_node. A hit on that member sends no message.
-//   - The cache never makes its member unready. As long as the local loader works and
+//   - The cache never makes its member unready. As long as the local loader is quick and
 //     `max_requests` isn't reached, get() never fails because of another member. After half of its
 //     timeout, get() also loads the key locally, without storing the value. Set the timeout to at
 //     least twice the duration of the slowest load. To protect a slow database, get() skips that
-//     load if another of this cache's local loads has run for longer than get() has left.
+//     load if another of this cache's local loads has run for longer than get() has left. It can
+//     then time out while it waits for the other member.
 //   - Concurrent gets of a missing key cause one load in the whole cluster. This requires that the
 //     key's owner responds and has room for the value, that the load succeeds within half of the
 //     get() timeout, and that the number of waiting gets stays below half of `max_requests`.
@@ -72,7 +73,7 @@ class LIFERING_API cache_node {
   result<> wait_balanced(std::chrono::milliseconds timeout);
   pending_call wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done);
 
-  /// The node's state and counters. Linear in the number of shards.
+  /// The node's state and counters.
   cache_node_stats stats() const;
 
  private:

@@ -88,7 +88,7 @@ struct member {
   std::string service;
 
   /// Further addresses by name. Each entry puts the member into that name's service ring; see
-  /// cluster::ring().
+  /// cluster::ring(). An entry that a component adds, such as "cache", is internal.
   service_map services{};
 
   /// The member's rack or availability zone, up to 64 bytes. owners() spreads replicas over zones.
