@@ -294,8 +294,7 @@ TEST_CASE("repeated hits on owned and near cache entries take no lock, until the
   std::string key;
   REQUIRE(eventually([&] { return of_a.owner(key += 'k') == "a"; }));
   const auto hits_without_lock = [&](cache& values) {
-    result<std::string> found = std::string();
-    return cache_driver::of(values).try_hit(key, found) && *found == key;
+    return cache_driver::of(values).try_hit(key).value == key;
   };
   for (cache* values : {&of_a, &of_b})
     CHECK(eventually([&] { return values->get(key) && hits_without_lock(*values); }));

@@ -416,7 +416,7 @@ class loading_run {
     if (const auto stored = store_.peek(0, request.key))
       trace_.add(stored->value.size(), stored->expires.time_since_epoch().count());
     if (fails) return lifering::failure(errc::timed_out, "no response");
-    return std::move(response);
+    return response;
   }
 
   void change_conditions() {
@@ -461,11 +461,10 @@ class loading_run {
       store_.erase(0, key);
     } else if (action == 9) {
       if (random_.chance(3, 4)) store_.gate().open(0, now + some(random_, 8, step_));
-      text_result hit = std::string();
-      trace_.add(store_.try_hit(
-          0, detail::hashed_key::of(key, store_.format()), [] { return now; }, hit));
-      trace_.add(hit.error().value());
-      add_bytes(trace_, detail::bytes_of(hit));
+      const auto hit =
+          store_.try_hit(0, detail::hashed_key::of(key, store_.format()), [] { return now; });
+      trace_.add(bool(hit), hit.value.has_value());
+      add_bytes(trace_, hit.value.value_or(""));
     } else {
       get(at, key);
     }

@@ -52,9 +52,8 @@ local_lookup look_up_all(cache_driver& driver, const std::vector<std::string>& k
   local_lookup found;
   found.values.reserve(keys.size());
   for (const std::string& key : keys) {
-    result<std::string> value = std::string();
-    driver.try_hit(key, value) ? found.values.push_back(std::move(value))
-                               : driver.look_up_key(key, found);
+    auto hit = driver.try_hit(key);
+    hit ? found.values.push_back(hit.take()) : driver.look_up_key(key, found);
   }
   return found;
 }
@@ -93,8 +92,7 @@ pending_call get_with_callback(cache_driver& driver, std::string_view key,
                                std::optional<milliseconds> timeout,
                                callback<result<std::string>>& done) {
   const base::callback_thread_ptr& thread = driver.node().callbacks();
-  if (result<std::string> found = std::string(); driver.try_hit(key, found))
-    return base::complete_inline(thread, done, std::move(found));
+  if (auto hit = driver.try_hit(key)) return base::complete_inline(thread, done, hit.take());
   local_lookup keys;
   driver.look_up_key(key, keys);
   if (driver.try_finish_immediately(keys, timeout))
@@ -195,15 +193,11 @@ cache::~cache() {
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
-  result<std::string> outcome = std::string();
-  if (!driver_->try_hit(key, outcome)) {
-    local_lookup keys;
-    driver_->look_up_key(key, keys);
-    outcome = driver_->try_finish_immediately(keys, timeout)
-                  ? std::move(keys.values.front())
-                  : base::wait_for_result(get_request(*driver_, keys, timeout));
-  }
-  return outcome;
+  if (auto hit = driver_->try_hit(key)) return hit.take();
+  local_lookup keys;
+  driver_->look_up_key(key, keys);
+  if (driver_->try_finish_immediately(keys, timeout)) return std::move(keys.values.front());
+  return base::wait_for_result(get_request(*driver_, keys, timeout));
 }
 
 pending_call cache::get(std::string_view key, callback<result<std::string>> done) {

@@ -103,24 +103,20 @@ class cache_driver final : single_flight::effects,
   /// The key under which the shared store holds this cache's `key`.
   std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
-  /// Serves the key from this member's memory without a lock, or returns false. It also returns
-  /// false for an invalid key. `outcome` must have a value; see cache_store::try_hit().
-  bool try_hit(std::string_view key, result<std::string>& outcome) {
+  /// Looks for the key in this member's memory without a lock. An invalid key is never found.
+  local_hit try_hit(std::string_view key) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
     // Look in the entries that we own, and then in our copies of other members' values. For our own
     // entries a cheap, coarse clock suffices, since a new owner waits with a wide margin before it
     // takes them over. The copies need the exact clock, because set() relies on their punctual
     // expiry.
-    if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
-        !host_.near_cache.try_hit(shard, stored, clock_now, outcome)) {
-      return false;
-    }
-    hits_.local().fetch_add(1, std::memory_order_relaxed);
-    return true;
+    local_hit hit = host_.entries.try_hit(shard, stored, clock_bound);
+    if (!hit) hit = host_.near_cache.try_hit(shard, stored, clock_now);
+    if (hit) hits_.local().fetch_add(1, std::memory_order_relaxed);
+    return hit;
   }
-  /// Looks up a key for which try_hit() has returned false, and adds the result to `into`. This
-  /// takes locks.
+  /// Looks up a key that try_hit() has not found, and adds the result to `into`. This takes locks.
   void look_up_key(std::string_view key, local_lookup& into);
   /// Tries to finish a get() or get_many() without waiting, which works if no key is missing or the
   /// timeout is 0. If so, it starts the background loads and refreshes that the keys need, and

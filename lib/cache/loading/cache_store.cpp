@@ -135,21 +135,20 @@ void cache_store::store_outcome(shard_id shard, std::string_view key, record nex
     put_record(shard, key, {.version = outcome.version}, now + linger_time);
 }
 
-bool cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
-                          result<std::string>& outcome) {
-  const read_gate::pass inside = gate().enter(shard);
-  if (!inside) return false;
+local_hit cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)()) {
+  // Among thousands of shards, this one's index is rarely in the CPU's cache.
+  prefetch(shard);
+  read_gate::pass inside = gate().enter(shard);
+  if (!inside) return {};
   const instant now = read_clock();
-  if (!gate().is_valid_at(now)) return false;
+  if (!gate().is_valid_at(now)) return {};
   const entry found = find_as_reader(shard, key, clock::time_point(now));
-  if (record::is_plain_value(found.value)) {
-    *outcome = std::string(found.value.substr(record::plain_header_size));
-    return true;
-  }
+  if (record::is_plain_value(found.value))
+    return {std::move(inside), found.value.substr(record::plain_header_size)};
   const record full = record::decode(found.value, instant_of(found.expires));
-  if (!full.is_servable(now) || full.wants_refresh(now)) return false;
-  outcome = full.to_result();
-  return true;
+  if (!full.is_servable(now) || full.wants_refresh(now)) return {};
+  if (full.content == record::kind::not_found) return {std::move(inside), std::nullopt};
+  return {std::move(inside), full.value};
 }
 
 }  // namespace lifering::cache_detail

@@ -6,6 +6,7 @@
 // began before them leaves no trace afterwards.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -14,6 +15,21 @@
 #include "cache/store/read_gate.hpp"
 
 namespace lifering::cache_detail {
+
+/// What a lookup without the mutex has found, if anything. Writes to the key's shard wait until
+/// take() is called or this object is destroyed.
+struct local_hit {
+  explicit operator bool() const noexcept { return pass != nullptr; }
+  /// Copies the value out of the store. Requires a hit, and may be called only once.
+  result<std::string> take() {
+    const read_gate::pass until_copied = std::move(pass);
+    if (!value) return failure(errc::not_found);
+    return std::string(*value);
+  }
+
+  read_gate::pass pass{};
+  std::optional<std::string_view> value{};  ///< Absent for a cached "not found".
+};
 
 /// Holds a `record` for each key. read() and write() execute the requests that the static functions
 /// below make, and respond with the key's encoded record. The times in a response are relative to
@@ -52,15 +68,12 @@ class cache_store final : public memory_store {
   /// Returns false if the record is too large.
   bool put_record(shard_id shard, std::string_view key, const record& next, instant expires);
 
-  /// Looks up a key without the mutex, on any thread. Returns true if it finds a result that needs
+  /// Looks up a key without the mutex, on any thread. Returns a hit if it finds a result that needs
   /// no refresh. Otherwise the caller must look again under the mutex.
   ///
   /// Reads without the mutex are allowed only until a deadline (see read_gate.hpp). `read_clock`
   /// returns the current time, which is compared with that deadline.
-  ///
-  /// `outcome` must have a value, which a hit overwrites. That is faster than assigning a result.
-  bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
-               result<std::string>& outcome);
+  local_hit try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)());
 
  private:
   static instant instant_of(clock::time_point time);

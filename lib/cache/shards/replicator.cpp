@@ -87,6 +87,7 @@ void replicator::publish(const assignment& next) {
 //     may be their author.
 reported_assignments replicator::to_report() const {
   reported_assignments reported;
+  reported.once.reserve(static_cast<std::size_t>(counts_.held));
   for (const assignment& each : assignments_) {
     const shard_state& state = shards_[each.shard];
     if (!is_intact(each) || state.repaired_in == group_.current().round) {
@@ -281,14 +282,14 @@ std::optional<replica_list> replicator::next_replicas(shard_id id) {
   replica_list next = survivors(assignments_[id].replicas);
   if (targets.empty() || next != assignments_[id].replicas) return next;
 
-  const auto missing =
-      std::ranges::find_if(targets, [&](auto each) { return !contains(next, each); });
-  if (missing != targets.end()) {
+  const auto is_missing = [&](node_id each) { return !contains(next, each); };
+  if (const auto missing = std::ranges::find_if(targets, is_missing); missing != targets.end()) {
     const auto& copy = shards_[id].outgoing;
     if (!copy) queued_copies_[*missing][id] = assignments_[id].term;
     if (!copy || !continue_copy(id)) return std::nullopt;
     next.push_back(copy->to);
-    return next;
+    // The assignment that adds the last replica may also change the owner, but removes no replica.
+    if (targets[0] == group_.self() || std::ranges::any_of(targets, is_missing)) return next;
   }
   if (targets[0] == group_.self()) return targets;
   const auto successor = std::ranges::find(next, targets[0]);

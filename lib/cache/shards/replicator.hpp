@@ -2,9 +2,10 @@
 // and recovered.
 //
 // Only a shard's owner changes its assignment, one step at a time: it adds a backup after copying,
-// swaps places with a backup, or drops backups. Writes pause from before the step until all
-// replicas have acknowledged it, so the replicas have equal entries whenever their roles change. If
-// the owner is removed, the first surviving backup succeeds it once the view has settled.
+// swaps places with a backup, or drops backups. Adding the last backup and the swap are one step.
+// Writes pause from before a step until all replicas have acknowledged it, so the replicas have
+// equal entries whenever their roles change. If the owner is removed, the first surviving backup
+// succeeds it once the view has settled.
 //
 // There are thousands of shards, so only a change of the view visits them all. advance() visits
 // only those with a write or a step in progress.

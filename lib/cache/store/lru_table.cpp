@@ -14,6 +14,8 @@ namespace {
 /// A bucket with more items than this is taken as a hash-flooding attack. With random keys, that
 /// happens in fewer than one of 10^13 insertions.
 constexpr std::size_t max_chain = 16;
+/// Most shards have few items, so starting with one cache line of buckets avoids most rebuilds.
+constexpr std::size_t min_buckets = 8;
 
 }  // namespace
 
@@ -48,7 +50,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   if (shard >= shards_.size()) shards_.resize(shard + 1);
   shard_index& index = shards_[shard];
   if (index.size == index.buckets.size())
-    rebuild(shard, std::max<std::size_t>(2 * index.buckets.size(), 2));
+    rebuild(shard, std::max<std::size_t>(2 * index.buckets.size(), min_buckets));
   const std::uint32_t hash = bucket_hash(index, hashed_key::of(key, format_));
 
   auto* storage = static_cast<char*>(::operator new(sizeof(item) + key.size() + value.size()));

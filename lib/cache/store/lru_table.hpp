@@ -61,6 +61,8 @@ class lru_table {
   /// Allocates the shards' indexes in advance, so that a change in one of these shards doesn't
   /// disturb a concurrent find() in another.
   void reserve_shards(std::size_t count) { shards_.resize(count); }
+  /// Begins to load the index of a reserved shard into the CPU's cache. Any thread may call this.
+  void prefetch(shard_id shard) const noexcept { __builtin_prefetch(&shards_[shard]); }
   item* find(shard_id shard, const hashed_key& key);
   item* find(shard_id shard, std::string_view key) {
     return find(shard, hashed_key::of(key, format_));

@@ -260,6 +260,10 @@ void memory_store::clear(shard_id shard, std::string_view prefix) {
   }
 }
 
+void memory_store::prefetch(shard_id shard) const noexcept {
+  table_->items.prefetch(shard);
+}
+
 memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_key& key,
                                                  clock::time_point now) {
   table::item* stored = table_->items.find(shard, key);

@@ -2,6 +2,7 @@
 // applications embed and the lifering-cache server each derive their own store from it.
 #pragma once
 
+#include <array>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -52,7 +53,10 @@ inline constexpr std::size_t max_saved_size = max_value_size + 4096;
 
 /// Appends a number as 8 bytes, little-endian.
 inline void append_number(std::string& out, std::uint64_t value) {
-  base::append_little_endian(out, value, sizeof value);
+  std::array<char, sizeof value> bytes{};
+  for (std::size_t i = 0; i < bytes.size(); ++i)
+    bytes[i] = static_cast<char>(value >> (8 * i));
+  out.append(bytes.data(), bytes.size());
 }
 
 /// Removes a little-endian number of 8 bytes from the front of `bytes`, and returns it. Missing
@@ -167,6 +171,8 @@ class memory_store {
   /// Controls which shards may be read without the lock. Before an entry changes, the store closes
   /// its shard to such reads.
   read_gate& gate() { return *gate_; }
+  /// Speeds up a following find_as_reader(). It requires neither the lock nor read_gate::enter().
+  void prefetch(shard_id shard) const noexcept;
   /// Like find(), for a thread that has called read_gate::enter() instead of taking the lock. An
   /// empty value means that the caller must take the lock and call find().
   entry find_as_reader(shard_id shard, const hashed_key& key, clock::time_point now);

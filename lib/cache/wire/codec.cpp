@@ -26,9 +26,14 @@ struct writer {
   std::string& out;
 
   void put_varint(std::uint64_t value) {
+    if (value < 0x80) return out.push_back(static_cast<char>(value));
+    // A node's id takes up to ten bytes, which are faster to append together.
+    std::array<char, 10> bytes{};
+    std::size_t size = 0;
     for (; value >= 0x80; value >>= 7)
-      out.push_back(static_cast<char>(value | 0x80));
-    out.push_back(static_cast<char>(value));
+      bytes[size++] = static_cast<char>(value | 0x80);
+    bytes[size++] = static_cast<char>(value);
+    out.append(bytes.data(), size);
   }
   void put(std::string_view text) {
     put_varint(text.size());
@@ -206,6 +211,7 @@ void entry_batch::add(const entry& next) {
 
 std::vector<entry_batch::entry> entry_batch::unpack() const {
   std::vector<entry> all;
+  all.reserve(16);  // Enough for most shards.
   std::string_view rest = bytes;
   for (reader source{rest}; !rest.empty();) {
     const entry next = source.get_entry();
