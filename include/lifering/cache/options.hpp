@@ -114,8 +114,8 @@ struct LIFERING_API cache_options {
 /// The state of a cache_node, and its counters since it was constructed.
 struct cache_node_stats {
   /// Whether the node can serve requests: either a majority has recently acknowledged its pings
-  /// (see `cache_node_options::lease`), or it is idle and will ping its peers when a request
-  /// arrives.
+  /// (see `cache_node_options::lease`), or it is idle and will ping its peers on the next request.
+  /// In a new cluster, this and `balanced` are false until the first request or wait_balanced().
   bool serving = false;
   bool balanced = false;          ///< No rebalancing is in progress.
   std::size_t nodes = 0;          ///< Cache nodes, including this one.
