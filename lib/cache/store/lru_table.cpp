@@ -15,7 +15,7 @@ namespace {
 /// happens in fewer than one of 10^13 insertions.
 constexpr std::size_t max_chain = 16;
 /// Most shards have few items, so starting with one cache line of buckets avoids most rebuilds.
-constexpr std::size_t min_buckets = 8;
+constexpr int min_bucket_bits = 3;
 
 }  // namespace
 
@@ -49,8 +49,8 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   LIFERING_CHECK(std::in_range<std::uint32_t>(key.size() + value.size()));
   if (shard >= shards_.size()) shards_.resize(shard + 1);
   shard_index& index = shards_[shard];
-  if (index.size == index.buckets.size())
-    rebuild(shard, std::max<std::size_t>(2 * index.buckets.size(), min_buckets));
+  if (index.size == index.buckets().size())
+    rebuild(shard, std::max(index.bucket_bits + 1, min_bucket_bits));
   const std::uint32_t hash = bucket_hash(index, hashed_key::of(key, format_));
 
   auto* storage = static_cast<char*>(::operator new(sizeof(item) + key.size() + value.size()));
@@ -68,7 +68,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   for (const item* current = added; current != nullptr; current = current->next_in_bucket)
     ++chain;
   if (chain > max_chain && !std::exchange(index.uses_secret_hash, true))
-    rebuild(shard, index.buckets.size());
+    rebuild(shard, index.bucket_bits);
   return *added;
 }
 
@@ -79,7 +79,7 @@ void lru_table::erase(item& erased) noexcept {
     link = &(*link)->next_in_bucket;
   *link = erased.next_in_bucket;
   // Free the buckets of an empty shard, which has probably moved to another node.
-  if (--index.size == 0) index = {};
+  if (--index.size == 0) free_buckets(std::exchange(index, {}));
   by_use_.remove(erased);
   if (erased.expiry_position != no_position) by_expiry_.remove(erased);
   ::operator delete(&erased);
@@ -89,7 +89,8 @@ void lru_table::erase(item& erased) noexcept {
 // fetch many items from memory in parallel.
 std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};
-  std::vector<item*> all = shards_[shard].buckets;
+  const std::span<item*> buckets = shards_[shard].buckets();
+  std::vector<item*> all(buckets.begin(), buckets.end());
   std::erase(all, nullptr);
   for (std::size_t i = 0; i < all.size(); ++i) {
     if (item* next = all[i]->next_in_bucket) all.push_back(next);
@@ -97,15 +98,24 @@ std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   return all;
 }
 
-void lru_table::rebuild(shard_id shard, std::size_t bucket_count) {
+void lru_table::rebuild(shard_id shard, int bucket_bits) {
   const std::vector<item*> all = items_of(shard);
   shard_index& index = shards_[shard];
-  index.buckets = std::vector<item*>(bucket_count);
+  void* const storage = bucket_pool_.allocate(sizeof(item*) << bucket_bits);
+  free_buckets(index);
+  index.first_bucket = static_cast<item**>(storage);
+  index.bucket_bits = static_cast<std::uint8_t>(bucket_bits);
+  std::ranges::fill(index.buckets(), nullptr);
   for (item* each : all) {
     if (index.uses_secret_hash)
       each->hash = bucket_hash(index, hashed_key::of(each->key(), format_));
     each->next_in_bucket = std::exchange(index.bucket(each->hash), each);
   }
+}
+
+void lru_table::free_buckets(const shard_index& index) noexcept {
+  if (index.first_bucket != nullptr)
+    bucket_pool_.deallocate(index.first_bucket, index.buckets().size_bytes());
 }
 
 void lru_table::heap::add(item& added, time_point time) {

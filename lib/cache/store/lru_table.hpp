@@ -12,6 +12,8 @@
 
 #include <atomic>
 #include <cstdint>
+#include <memory_resource>
+#include <span>
 #include <string_view>
 #include <vector>
 #include "cache/store/store.hpp"
@@ -81,15 +83,20 @@ class lru_table {
   std::vector<item*> items_of(shard_id shard);
 
  private:
-  /// The hash table of one shard.
+  /// The hash table of one shard. It is small, so that more of them stay in the CPU's cache.
   struct shard_index {
-    /// The number of buckets is 0, or a power of two that is at least `size`.
-    std::vector<item*> buckets;
-    std::uint32_t size = 0;  ///< The number of items in the shard.
+    item** first_bucket = nullptr;  ///< Allocated from `bucket_pool_`. Null if the shard is empty.
+    std::uint32_t size = 0;         ///< The number of items in the shard.
+    std::uint8_t bucket_bits = 0;   ///< There are 2^bucket_bits buckets, and at least `size`.
     /// The shard has switched to SipHash, because its keys collided suspiciously often.
     bool uses_secret_hash = false;
 
-    item*& bucket(std::uint32_t hash) noexcept { return buckets[hash & (buckets.size() - 1)]; }
+    std::span<item*> buckets() const noexcept {
+      return {first_bucket, first_bucket == nullptr ? 0 : std::size_t{1} << bucket_bits};
+    }
+    item*& bucket(std::uint32_t hash) noexcept {
+      return first_bucket[hash & ((std::size_t{1} << bucket_bits) - 1)];
+    }
   };
 
   /// A binary min-heap by time. Each item knows its position in it.
@@ -120,11 +127,17 @@ class lru_table {
 
   std::uint32_t bucket_hash(const shard_index& index, const hashed_key& key) const;
   /// Redistributes the shard's items over a new array of buckets.
-  void rebuild(shard_id shard, std::size_t bucket_count);
+  void rebuild(shard_id shard, int bucket_bits);
+  void free_buckets(const shard_index& index) noexcept;
 
   const key_format format_;
   /// Hashes the keys of the shards that seem to be under a hash-flooding attack.
   key_hash secret_hash_;
+  /// Keeps the small arrays of buckets together. Scattered among the items, they would cost each
+  /// lookup a TLB miss. The pool never shrinks, so it passes larger arrays on to the heap.
+  std::pmr::unsynchronized_pool_resource bucket_pool_{
+      {.max_blocks_per_chunk = 1024, .largest_required_pool_block = 256},
+      std::pmr::new_delete_resource()};
   std::vector<shard_index> shards_;
   heap by_use_{&item::use_position};
   heap by_expiry_{&item::expiry_position};
