@@ -3,7 +3,8 @@
 //
 //     bench_holders postgres|kubernetes [NAME=NUMBER...]
 //
-// The names and their defaults are at the top of main(). 1,000 members take 1 GiB and minutes.
+// The names and their defaults are at the top of main(). 1,000 members with 2^16 shards take 12
+// GiB.
 #include <cstdio>
 #include <iostream>
 #include <map>
