@@ -51,9 +51,10 @@ int main(int argc, char** argv) try {
   }
 
   simulator world(static_cast<std::uint64_t>(given["seed"]));
+  // A store without a cost would serve far more listings during the start than a real one.
+  world.stores[0].cost = cost;
   large_group group(world, given["members"],
                     {.shard_bits = static_cast<unsigned>(given["shard_bits"])});
-  world.stores[0].cost = cost;
   world.start_clients(simulator::numbered("tenant-", given["requests"]), 1s);
   group.run_for(4s);
   report("at rest", world, group, 4s);
