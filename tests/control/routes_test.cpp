@@ -212,6 +212,8 @@ TEST_CASE_METHOD(
   await_event(R"("name":"first")");
   const auto joined_at = history.changed_at("first");
   CHECK(joined_at);
+  // Otherwise the new phase and the new metadata could arrive as one update.
+  REQUIRE(eventually([&] { return lifering_test::have_all_joined(a, 2); }));
   first->update({.metadata = "new"});
   await_event(R"("changed":["meta"])");
   // On a busy machine the member may be suspected, which is a change of state.
