@@ -75,6 +75,17 @@ struct channel_pair {
   channel_end dialer, acceptor;
 };
 
+TEST_CASE("small frames around a large one don't double a channel's buffer") {
+  const auto keys = GENERATE(true, false) ? keyring_with(1) : nullptr;
+  channel_pair ends(keys, keys);
+  REQUIRE(ends.shake_hands());
+  ends.dialer.send("small");
+  ends.dialer.send(std::string(1 << 20, 'x'));
+  for (int i = 0; i < 100; ++i)
+    ends.dialer.send("small");
+  CHECK(ends.dialer.output().capacity() < ends.dialer.output().size() * 5 / 4);
+}
+
 TEST_CASE("a channel delivers frames however they are split, and hides them if it has a key") {
   const auto keys = GENERATE(true, false) ? keyring_with(1) : nullptr;
   channel_pair ends(keys, keys);

@@ -143,7 +143,9 @@ void secure_channel::append_frame(std::string_view body) {
   const std::size_t length = body.size() + (is_encrypted_ ? frame_tag_size : 0);
   base::append_little_endian(output_, length, frame_length_size);
   const std::size_t start = output_.size();
-  if (body.size() > output_.capacity()) output_.reserve(start + length);
+  // Without spare room, the next small frame would double a large buffer. Once glibc has freed a
+  // block of that size, it retains up to twice as much free memory for each thread.
+  if (body.size() > output_.capacity()) output_.reserve(start + length + length / 16);
   output_ += body;
   if (!is_encrypted_) return;
   output_.append(frame_tag_size, '\0');
