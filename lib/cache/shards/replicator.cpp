@@ -334,10 +334,13 @@ bool replicator::continue_copy(shard_id id) {
 // up with the latest state.
 void replicator::send_batch(shard_id id, shard_copy& copy) {
   update batch{id, assignments_[id].term};
-  const std::string& bytes = batch.entries.bytes;
+  std::string& bytes = batch.entries.bytes;
   while (!copy.keys.empty() && bytes.size() < batch_bytes && rate_allows_copy()) {
     const auto size_before = std::ssize(bytes);
     batch.entries.add({copy.keys.back(), context_.entries.save(id, copy.keys.back())});
+    // Assume that the other entries are like the first, so that the batch rarely has to grow again.
+    if (size_before == 0 && bytes.size() < batch_bytes)
+      bytes.reserve(std::min(bytes.size() * (copy.keys.size() + 1), batch_bytes));
     copy.keys.pop_back();
     if (is_rate_limited()) copy_budget_ -= 1'000'000LL * (std::ssize(bytes) - size_before);
     ++context_.counters.entries_sent;

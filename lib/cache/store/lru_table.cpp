@@ -17,6 +17,8 @@ constexpr std::size_t max_chain = 16;
 /// Most shards have few items, so starting with one cache line of buckets avoids most rebuilds.
 constexpr int min_bucket_bits = 3;
 
+using bucket_allocator = std::pmr::polymorphic_allocator<lru_table::item*>;
+
 }  // namespace
 
 lru_table::~lru_table() {
@@ -24,9 +26,7 @@ lru_table::~lru_table() {
     ::operator delete(each.entry);
 }
 
-std::uint32_t lru_table::bucket_hash(const shard_index& index, const hashed_key& key) const {
-  if (!index.uses_secret_hash) [[likely]]
-    return key.hash;
+std::uint32_t lru_table::secret_hash_of(const hashed_key& key) const {
   return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.suffix)));
 }
 
@@ -101,9 +101,9 @@ std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
 void lru_table::rebuild(shard_id shard, int bucket_bits) {
   const std::vector<item*> all = items_of(shard);
   shard_index& index = shards_[shard];
-  void* const storage = bucket_pool_.allocate(sizeof(item*) << bucket_bits);
+  item** const storage = bucket_allocator(&bucket_pool_).allocate(std::size_t{1} << bucket_bits);
   free_buckets(index);
-  index.first_bucket = static_cast<item**>(storage);
+  index.first_bucket = storage;
   index.bucket_bits = static_cast<std::uint8_t>(bucket_bits);
   std::ranges::fill(index.buckets(), nullptr);
   for (item* each : all) {
@@ -115,7 +115,7 @@ void lru_table::rebuild(shard_id shard, int bucket_bits) {
 
 void lru_table::free_buckets(const shard_index& index) noexcept {
   if (index.first_bucket != nullptr)
-    bucket_pool_.deallocate(index.first_bucket, index.buckets().size_bytes());
+    bucket_allocator(&bucket_pool_).deallocate(index.first_bucket, index.buckets().size());
 }
 
 void lru_table::heap::add(item& added, time_point time) {

@@ -125,7 +125,10 @@ class lru_table {
     std::vector<slot> slots_;
   };
 
-  std::uint32_t bucket_hash(const shard_index& index, const hashed_key& key) const;
+  std::uint32_t bucket_hash(const shard_index& index, const hashed_key& key) const {
+    return index.uses_secret_hash ? secret_hash_of(key) : key.hash;
+  }
+  [[gnu::cold]] std::uint32_t secret_hash_of(const hashed_key& key) const;
   /// Redistributes the shard's items over a new array of buckets.
   void rebuild(shard_id shard, int bucket_bits);
   void free_buckets(const shard_index& index) noexcept;
