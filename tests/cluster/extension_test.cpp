@@ -136,6 +136,18 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
       R"(keys were lost, and timed out waiting for "slow" to complete the handoff)"));
 }
 
+TEST_CASE("a failed leave still reports how many peers acknowledged it", "[extension]") {
+  lifering::component failed;
+  pair_of_members both(never_failing_options("b"));
+  const extension host(both.second);
+  host.attach(failed, "failed");
+  host.report(failed,
+              {{.settled_in = lifering::member_phase::draining,
+                .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
+  CHECK(both.second.leave(patience).message() ==
+        "keys were lost (acknowledgments of the leave: 1)");
+}
+
 TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended", "[extension]") {
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
