@@ -112,9 +112,10 @@ class balancer::balancer_driver : component {
       if (!peers.empty()) {
         question request = machine_.make_pause_query(std::move(peers));
         lock.unlock();
-        const auto replies = messenger(cluster_).query(std::move(request), query_timeout_);
+        const query_result replies =
+            messenger(cluster_).query(std::move(request), query_timeout_).value_or(query_result{});
         lock.lock();
-        if (machine_.learn_pause_command(replies.value_or(query_result{}))) return;
+        if (machine_.learn_pause_command(replies)) return;
         // No peer has responded. Perhaps none runs a balancer, so we query less often.
         retry_after *= 2;
       }
@@ -143,9 +144,10 @@ class balancer::balancer_driver : component {
         extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
       for (publish_claims(); request && !is_stopping_; publish_claims()) {
         lock.unlock();  // We keep responding to peers while we wait for their responses.
-        const auto replies = messenger(cluster_).query(*std::move(request), query_timeout_);
+        const query_result replies =
+            messenger(cluster_).query(*std::move(request), query_timeout_).value_or(query_result{});
         lock.lock();
-        request = machine_.resume(ring(), replies.value_or(query_result{}));
+        request = machine_.resume(ring(), replies);
       }
     }
   }

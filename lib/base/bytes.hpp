@@ -2,8 +2,10 @@
 // any container or view of char or std::uint8_t.
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
+#include <string>
 
 namespace lifering::base {
 
@@ -15,10 +17,11 @@ constexpr void append_big_endian(Bytes& to, std::uint64_t number, std::size_t si
 }
 
 /// Appends the lowest `size` bytes of the number, the least significant first.
-template <class Bytes>
-constexpr void append_little_endian(Bytes& to, std::uint64_t number, std::size_t size) {
-  for (std::size_t i = 0; i < size; ++i)
-    to.push_back(static_cast<typename Bytes::value_type>(number >> (8 * i)));
+inline void append_little_endian(std::string& to, std::uint64_t number, std::size_t size) {
+  std::array<char, sizeof number> bytes{};  // One append is faster than one for each byte.
+  for (std::size_t i = 0; i < bytes.size(); ++i)
+    bytes[i] = static_cast<char>(number >> (8 * i));
+  to.append(bytes.data(), size);
 }
 
 /// Reads all the bytes as one number, the most significant byte first.

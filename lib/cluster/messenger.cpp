@@ -14,10 +14,10 @@ outcome check_payload(const char* what, std::size_t size, std::size_t max_size) 
 
 /// Sends a datagram to one member. Does not wait.
 result<> send_datagram(cluster_driver& driver, std::string_view to, std::string payload) {
-  if (auto check = check_peer(driver, to); check.error) return std::move(check).as<void>();
+  if (auto check = check_peer(driver, to); check.error) return check.status();
   const auto max_size = driver.state().max_direct_payload;
   if (auto check = check_payload("message", payload.size(), max_size); check.error)
-    return std::move(check).as<void>();
+    return check.status();
   make_request(driver, &cluster_driver::send, std::string(to), /*reliable=*/false,
                std::move(payload))
       .begin(nullptr);

@@ -27,6 +27,7 @@ result<> bad_key_error(std::string_view key) {
 }
 
 /// Overwrites `entered`, which must have a value, and returns true if the request needs no waiting.
+/// The entry is filled in place, so that a local request doesn't have to move a result.
 bool try_enter(ownership_driver& driver, std::string_view key, result<entry>& entered) {
   if (is_valid_key(key)) return driver.try_enter(key, *entered);
   entered = failure(bad_key_error(key));

@@ -43,19 +43,15 @@ shard_request lock_request(const std::string& key, std::string body) {
   return {.kind = operation::fill, .key = key, .body = std::move(body)};
 }
 
-result<std::string> error_of(std::error_code code, std::string_view message) {
-  return failure(code, std::string(message));
-}
-
 }  // namespace
 
 void single_flight::get(const std::string& key, instant began, instant deadline, caller_id caller,
                         batch_id batch) {
   if (stopped_ || (fetches_.size() >= max_fetches_ && !fetches_.contains(key))) {
-    const auto rejection = stopped_ ? error_of(errc::stopped, "the cache is shutting down")
-                                    : error_of(errc::busy,
-                                               "too many keys are being loaded concurrently; retry "
-                                               "later or increase max_requests");
+    const auto rejection = stopped_ ? failure(errc::stopped, "the cache is shutting down")
+                                    : failure(errc::busy,
+                                              "too many keys are being loaded concurrently; retry "
+                                              "later or increase max_requests");
     if (caller != 0) output_.complete_get(caller, rejection, false);
     return;
   }
@@ -79,7 +75,7 @@ void single_flight::cancel(const std::string& key, caller_id caller) {
   key_fetch* fetch = find_or_null(fetches_, key);
   const auto is_canceled = [caller](const waiting_caller& each) { return each.id == caller; };
   if (fetch != nullptr && std::erase_if(fetch->callers, is_canceled) != 0)
-    output_.complete_get(caller, error_of(errc::canceled, "the call was canceled"), false);
+    output_.complete_get(caller, failure(errc::canceled, "the call was canceled"), false);
 }
 
 // The fetch keeps the key's expired result, to return it if the load fails. But a set() or remove()
@@ -501,7 +497,7 @@ void single_flight::abandon(load overdue) {
   if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, std::string());
   if (!stopped_ && (overdue.is_refresh || fetches_.at(overdue.key).stale))
     return begin_fill({std::move(overdue),
-                       error_of(errc::timed_out, "the loader did not finish within load_timeout"),
+                       failure(errc::timed_out, "the loader did not finish within load_timeout"),
                        {}});
   if (stopped_) release_lock(overdue);
   back_off_after(overdue);
@@ -574,7 +570,7 @@ result<std::string> single_flight::timeout_error(const waiting_caller& waiting) 
     message += "; a load must finish within load_timeout, which is " +
                std::to_string(settings_.load_timeout.count()) + " ms";
   }
-  return error_of(errc::timed_out, message);
+  return failure(errc::timed_out, std::move(message));
 }
 
 void single_flight::on_caller_deadlines(key_fetch& fetch) {
@@ -614,7 +610,7 @@ void single_flight::stop() {
   stopped_ = true;
   for (auto& [key, each] : fetches_) {
     for (const waiting_caller& waiting : std::exchange(each.callers, {}))
-      output_.complete_get(waiting.id, error_of(errc::stopped, "the cache was destroyed"), false);
+      output_.complete_get(waiting.id, failure(errc::stopped, "the cache was destroyed"), false);
   }
 }
 

@@ -2,7 +2,6 @@
 // applications embed and the lifering-cache server each derive their own store from it.
 #pragma once
 
-#include <array>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -53,10 +52,7 @@ inline constexpr std::size_t max_saved_size = max_value_size + 4096;
 
 /// Appends a number as 8 bytes, little-endian.
 inline void append_number(std::string& out, std::uint64_t value) {
-  std::array<char, sizeof value> bytes{};
-  for (std::size_t i = 0; i < bytes.size(); ++i)
-    bytes[i] = static_cast<char>(value >> (8 * i));
-  out.append(bytes.data(), bytes.size());
+  base::append_little_endian(out, value, sizeof value);
 }
 
 /// Removes a little-endian number of 8 bytes from the front of `bytes`, and returns it. Missing

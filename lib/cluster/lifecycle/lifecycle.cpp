@@ -297,7 +297,7 @@ end_event lifecycle::ending() const {
   if (stage_ != lifecycle_stage::left) return stopped_without_leaving();
   return {.time = {},
           .cause = rejected_join_ ? end_cause::rejected : end_cause::left,
-          .outcome = rejected_join_.value_or(leave_.result).as<void>()};
+          .outcome = rejected_join_.value_or(leave_.result).status()};
 }
 
 // The protocol's effects.

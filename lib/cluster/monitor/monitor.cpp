@@ -114,7 +114,7 @@ result<> monitor::suspect(std::string_view name) const {
     driver.post([name = std::string(name)](cluster_driver& self) {
       self.forward_command(swim::probe_command{name});
     });
-  return std::move(check).as<void>();
+  return check.status();
 }
 
 result<> monitor::force_leave(std::string_view name) const {
