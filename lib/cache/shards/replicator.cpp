@@ -340,7 +340,7 @@ void replicator::send_batch(shard_id id, shard_copy& copy) {
     batch.entries.add({copy.keys.back(), context_.entries.save(id, copy.keys.back())});
     // Assume that the other entries are like the first, so that the batch rarely has to grow again.
     if (size_before == 0 && bytes.size() < batch_bytes)
-      bytes.reserve(std::min(bytes.size() * (copy.keys.size() + 1), batch_bytes));
+      bytes.reserve(std::min(bytes.size() * copy.keys.size(), batch_bytes) + bytes.size());
     copy.keys.pop_back();
     if (is_rate_limited()) copy_budget_ -= 1'000'000LL * (std::ssize(bytes) - size_before);
     ++context_.counters.entries_sent;
