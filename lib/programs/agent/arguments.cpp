@@ -33,7 +33,7 @@ command with @ID. The response then contains "id":"ID".
   members             list the active members
   owner KEY           show the owner of KEY, which is the rest of the line
   owners KEY N        list the owner of KEY and its fallback members, up to N members in total
-  connectivity        show the connectivity state: alone, joined, refused or isolated
+  connectivity        show the connectivity state: alone, joined, rejected or isolated
   fingerprint         show the ring checksum, which is equal on members that have the same ring
   stats               show all counters and gauges
   set-meta TEXT       update this member's metadata
