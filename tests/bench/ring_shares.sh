@@ -17,8 +17,8 @@ python3 - "$program" <<'PYTHON'
 import json, statistics, subprocess, sys
 
 program = sys.argv[1]
-plans = [("classic", []), ("mixed", []), ("slots", []), ("slots, 2^20", ["--segment-bits", "20"]),
-         ("slots, 2^22", ["--segment-bits", "22"])]
+plans = [("classic", []), ("mixed", []), ("slots", []), ("slots, 2^18", ["--segment-bits", "18"]),
+         ("slots, 2^20", ["--segment-bits", "20"]), ("slots, 2^22", ["--segment-bits", "22"])]
 print("| placement | nodes | busiest / fair | moved by a join / (1/(N+1)) | memory | build |")
 print("|---|---|---|---|---|---|")
 for title, more in plans:
