@@ -32,7 +32,9 @@ find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory delayed_flush exit_codes greedy_client protocol
     rolling_restart service_manager split_input statistics text_replies unreachable_owner values_are_never_commands web_requests)
-  if(NOT LIFERING_SANITIZE)
+  if(LIFERING_SANITIZE)  # Each join would take many seconds with the default number of shards.
+    set(fewer_shards ENVIRONMENT LIFERING_SEGMENT_BITS=10)
+  else()
     list(APPEND cases client_limit crash_and_freeze descriptor_reserve fragmentation memcaslap memccapable memory meta_commands pinned_pages
       pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
@@ -42,7 +44,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache-server> ${case}
-      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " ${fewer_shards})
   endforeach()
 
   if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)

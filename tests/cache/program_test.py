@@ -27,6 +27,7 @@ import namespaces
 from servers import HOST, PATIENCE, eventually, freeze
 
 MIB = 1 << 20
+SHARDS = 1 << int(os.environ.get("LIFERING_SEGMENT_BITS", 14))
 
 
 def expect(actual, expected):
@@ -447,7 +448,7 @@ def statistics():
             version="1.6.18", pid=members[0].pid, threads=2, rejected_connections=0, cmd_get=5, cmd_set=9, cmd_touch=15, cmd_flush=1,
             get_hits=2, get_misses=3, delete_hits=1, delete_misses=9, incr_hits=3, incr_misses=4, decr_hits=5, decr_misses=6,
             touch_hits=7, touch_misses=8, cas_hits=0, cas_misses=2, cas_badval=1, curr_items=1, limit_maxbytes=128 * MIB, evictions=0,
-            serving=1, balanced=1, nodes=1, shards_owned=16384, shards_held=16384, shards_moving=0, shards_lost=0, entries_sent=0,
+            serving=1, balanced=1, nodes=1, shards_owned=SHARDS, shards_held=SHARDS, shards_moving=0, shards_lost=0, entries_sent=0,
             entries_received=0, forwarded=0, redirected=0, shared_reads=0, backup_reads=0, failed=0, resets=0)
         stats = all_stats(0)
         expect({name: stats.pop(name) for name in wanted}, {name: str(value) for name, value in wanted.items()})
@@ -922,7 +923,7 @@ def crash_and_freeze():
         expect(hits(0, "a"), 500)
         members.start(1)
         members[2].send_signal(signal.SIGSTOP)
-        eventually(lambda: all(stat(n, "shards_held") == 16384 for n in (0, 1)))
+        eventually(lambda: all(stat(n, "shards_held") == SHARDS for n in (0, 1)))
         expect(hits(1, "a"), 500)
         fill("b")
         members[2].send_signal(signal.SIGCONT)
@@ -981,7 +982,7 @@ def readiness():
         eventually(lambda: '"ready":true' in fetch("/ready"))
         with socket.create_connection(client_address(0), PATIENCE):
             eventually(lambda: "\nlifering_cache_clients 1\n" in fetch("/metrics"))
-        assert "\nlifering_ring_points 16384\n" in fetch("/metrics")
+        assert f"\nlifering_ring_points {SHARDS}\n" in fetch("/metrics")
 
 
 def drain():

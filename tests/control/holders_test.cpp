@@ -8,6 +8,7 @@
 #include <stdexcept>
 
 #include "support.hpp"
+#include "support/sanitized.hpp"
 
 namespace lifering_test {
 namespace {
@@ -21,6 +22,8 @@ struct two_members {
     auto options = network.options(name);
     options.control = directory / name;
     options.protocol.tolerated_outage = 30s;
+    // With a sanitizer, moving the default number of shards outlasts the commands' timeouts.
+    if (is_sanitized) options.placement.segment_bits = 8;
     return options;
   }
 
