@@ -279,25 +279,31 @@ class LIFERING_API cluster {
   /// ring() does.
   bool owns(std::string_view key) const noexcept;
 
-  /// Identifies this member's current, uninterrupted ownership of the key. Empty for a non-owner.
+  /// A token that shows whether the state that you keep in memory for a key is still current.
   ///
-  /// Read the value before you load a key's state, store it next to that state, and reload the
-  /// state when the value differs. If there is no value, serve the request without keeping state.
-  /// The value is an opaque token. Compare it only for equality, with a value that this object has
-  /// returned for the same key and ring.
+  /// Read the token before you load the key's state, and store it next to that state:
+  ///   - A different token means "reload". This member owns the key, but another member may have
+  ///     written it.
+  ///   - No token means "moved". Serve a request that still arrives without keeping state.
   ///
-  /// The value changes if this member's ring has assigned the key elsewhere in between. The values
-  /// of all keys change as soon as this member learns that it was declared failed or rejected, or
-  /// that another process has used its name. A healed partition thus causes reloads on both sides.
-  /// With the placement `slots`, the value stays the same when only other keys move. With other
-  /// placements, it changes whenever the ring does.
+  /// Compare a token only for equality, with one that this object has returned for the same key
+  /// and ring. It changes:
+  ///   - when this member acquires the key. With a placement other than `slots`, every change of
+  ///     the ring counts as an acquisition of all keys.
+  ///   - for all keys, when this member learns that it was declared failed or rejected, or that
+  ///     another process has used its name. A healed partition thus causes reloads on both sides.
+  ///   - once more, six probe intervals (3 s by default) after either of these. By then the move
+  ///     has *settled*: no healthy member routes the key to its former owner any more.
   ///
-  /// This is a local view, and not a lock. It can't detect:
-  ///   - a write by the previous owner during the brief overlap of a move;
-  ///   - a move that this member never saw, or a write by a member that doesn't own the key;
-  ///   - a failure notice that is late or lost.
+  /// A ring_event follows every change of tokens.
   ///
-  /// To limit the effect of those cases, give the state a TTL. To exclude them, use
+  /// This is a local view, and not a lock. Until the move has settled, the state can be stale, so
+  /// make every write that you compute from it conditional. The token also can't detect:
+  ///   - a write by another member after the move has settled, because that write was slow, a
+  ///     proxy has an outdated ring, or the balancer's `max_width` is above 1;
+  ///   - a move or a failure notice that this member has not seen, as during a partition.
+  ///
+  /// To limit the effect of those cases, give the state an expiry. To exclude them, use
   /// <lifering/ownership.hpp>.
   ///
   /// Doesn't depend on listeners, takes no lock, and costs about as much as owns().

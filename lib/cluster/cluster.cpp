@@ -170,12 +170,12 @@ bool cluster::owns(std::string_view key) const noexcept {
 }
 
 std::optional<std::uint64_t> cluster::owned_since(std::string_view key) const noexcept {
-  return driver_->publisher().cluster_ring().owned_since(key, driver_->interruptions());
+  return driver_->publisher().cluster_ring().owned_since(key, driver_->tokens());
 }
 
 std::optional<std::uint64_t> cluster::owned_since(std::string_view service,
                                                   std::string_view key) const {
-  return driver_->publisher().kept_ring(service).owned_since(key, driver_->interruptions());
+  return driver_->publisher().kept_ring(service).owned_since(key, driver_->tokens());
 }
 
 member_list cluster::members() const {

@@ -214,6 +214,7 @@ void cluster_driver::run(std::shared_ptr<net::driver> network) {
   first.ring_changes = members.take_ring_changes();
   first.services_digest = members.services_digest();
   first.connectivity_events.push_back({0, system_clock::now(), connectivity::alone});
+  first.revision = lifecycle_.current_revision();
   first.urgent = true;
   publisher_->publish_now(std::move(first));
   // Give the protocol the checksum of the first ring. The publisher does that only when a ring
@@ -614,6 +615,7 @@ void cluster_driver::commit() {
   for (lifecycle_effects::effect& effect : effects)
     std::visit([this](auto& each) { carry_out(each); }, effect);
   submit_batch();
+  lifecycle_.on_rings_published(publisher_->published_revision(), steady_now());
   check_member_waits();
   report_readiness();
   wake_at_next_deadline();
@@ -693,7 +695,9 @@ void cluster_driver::carry_out(const lifecycle_effects::left& effect) {
 
 void cluster_driver::copy_lifecycle_state() {
   // A needless store would take the cache line away from the threads that look up keys.
-  if (interruptions_ != lifecycle_.interruptions()) interruptions_ = lifecycle_.interruptions();
+  const auto [interrupted, settled] = lifecycle_.tokens();
+  if (interrupted_ != interrupted) interrupted_ = interrupted;
+  if (settled_ != settled) settled_ = settled;
   const base::unique_lock lock(mutex_);
   state_.self = lifecycle_.self();
   state_.lifecycle = lifecycle_.status();
@@ -705,7 +709,8 @@ void cluster_driver::submit_batch() {
   next.members = members.publish();
   next.ring_changes = members.take_ring_changes();
   next.services_digest = members.services_digest();
-  if (next.members == state_.members && next.can_wait()) return;
+  next.revision = lifecycle_.current_revision();
+  if (next.members == state_.members && next.can_wait() && !next.acquired_since) return;
   if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
     post([](cluster_driver& driver) { driver.pins_.drop_replaced(); });
   {

@@ -89,8 +89,8 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   /// Copies of the protocol's state that any thread may read.
   const observations& observed() const noexcept { return observed_; }
   cluster_detail::routed_calls& routed_calls() noexcept { return routed_calls_; }
-  /// The latest lifecycle::interruptions(). Takes no lock.
-  std::uint64_t interruptions() const noexcept { return interruptions_; }
+  /// The latest lifecycle::tokens(). Takes no lock.
+  token_state tokens() const noexcept { return {interrupted_, settled_}; }
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
@@ -254,6 +254,9 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   void carry_out(lifecycle_effects::member_changed& effect);
   void carry_out(const swim::connectivity_changed& effect);
   void carry_out(const lifecycle_effects::publish& effect);
+  void carry_out(const lifecycle_effects::tokens_changed& effect) {
+    batch_.acquired_since = effect.acquired_since;
+  }
   void carry_out(lifecycle_effects::call_ended& effect);
   void carry_out(const lifecycle_effects::begin_handoff& effect);
   void carry_out(const lifecycle_effects::join_began&) { publisher_->expect_join(); }
@@ -288,8 +291,10 @@ class cluster_driver : public std::enable_shared_from_this<cluster_driver> {
   /// registered for membarrier(2), and that registration is quick only in a single-threaded
   /// process.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
-  /// This bypasses the publisher, so that cluster::owned_since() needn't wait for a ring build.
-  std::atomic<std::uint64_t> interruptions_{0};
+  /// The fields of tokens(). They bypass the publisher, so that cluster::owned_since() needn't wait
+  /// for a ring build.
+  std::atomic<revision> interrupted_{0};
+  std::atomic<revision> settled_{0};
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   /// The thread that runs the completion callbacks of asynchronous calls.
   std::shared_ptr<base::callback_thread> callbacks_;

@@ -64,7 +64,8 @@ struct member_event {
   bool restarted = false;
 };
 
-/// This member has published a new ring.
+/// This member has published a new ring, or tokens of cluster::owned_since() have changed. If only
+/// tokens have changed, `moved` is 0, and `before` and `after` are the same ring, with one version.
 struct ring_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When the ring was published.

@@ -69,8 +69,8 @@ class LIFERING_API routing {
   std::optional<member> owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
-  /// Registers a listener for the changes of this ring. Like cluster::ring(service), it may throw
-  /// too_many_rings.
+  /// Registers a listener for the changes of this ring, and of its tokens; see ring_event. Like
+  /// cluster::ring(service), it may throw too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
 
   /// The pins of all present members, sorted by key and member, with their owners on this ring.

@@ -1,5 +1,6 @@
 #include "cluster/events/published_ring.hpp"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -80,31 +81,43 @@ std::vector<member> published_ring::owners(std::string_view key, std::size_t n) 
   return result;
 }
 
-std::optional<std::uint64_t> published_ring::owned_since(
-    std::string_view key, std::uint64_t interruptions) const noexcept {
+std::optional<std::uint64_t> published_ring::owned_since(std::string_view key,
+                                                         token_state tokens) const noexcept {
   const auto pin = published_.acquire();
   const ring_view releases_pin = ring_detail::snapshot::as_view(pin.state->ring.get(), pin.hazard);
-  return pin.state->owned->since(key, interruptions);
+  return pin.state->owned->since(key, tokens);
 }
 
-std::optional<ring_event> published_ring::rebuild(const present_members::list& members) {
+std::optional<ring_event> published_ring::rebuild(const present_members::list& members,
+                                                  revision number) {
   const auto current = published_.latest()->ring;
   auto nodes = ring_nodes(*members, service_, current->placement());
   const auto next = current->successor(std::move(nodes), current->version() + 1);
   auto owned = published_.latest()->owned;
-  if (next != current) owned = std::make_shared<const owned_keys>(*owned, next, own_name_);
+  if (next != current) owned = std::make_shared<const owned_keys>(*owned, next, own_name_, number);
   published_.publish(std::make_shared<const state>(next, members, std::move(owned)));
   if (next == current) return std::nullopt;
-  const ring_snapshot before = current->keep();
-  const ring_snapshot after = next->keep();
-  return ring_event{.time = std::chrono::system_clock::now(),
-                    .version = next->version(),
-                    .fingerprint = next->fingerprint(),
-                    .members = after.size(),
-                    .moved = ring_change{.moved = next->moved()}.moved_share(),
-                    .before = before,
-                    .after = after,
-                    .service = service_};
+  return event_since(*current, ring_change{.moved = next->moved()}.moved_share());
+}
+
+void published_ring::add_token_event(revision acquired_since,
+                                     std::vector<ring_event>& events) const {
+  const state& latest = *published_.latest();
+  if (latest.owned->has_acquired_since(acquired_since) &&
+      std::ranges::count(events, service_, &ring_event::service) == 0)
+    events.push_back(event_since(*latest.ring, 0));
+}
+
+ring_event published_ring::event_since(const ring_detail::snapshot& before, double moved) const {
+  const ring_snapshot after = published_.latest()->ring->keep();
+  return {.time = std::chrono::system_clock::now(),
+          .version = after.version(),
+          .fingerprint = after.fingerprint(),
+          .members = after.size(),
+          .moved = moved,
+          .before = before.keep(),
+          .after = after,
+          .service = service_};
 }
 
 void published_ring::set_members(const present_members::list& members) {

@@ -40,12 +40,15 @@ class published_ring {
   member_view owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
   /// See owned_keys::since().
-  std::optional<std::uint64_t> owned_since(std::string_view key,
-                                           std::uint64_t interruptions) const noexcept;
+  std::optional<std::uint64_t> owned_since(std::string_view key, token_state tokens) const noexcept;
 
   /// Publishes the ring of these members, and returns the event if it differs from the last one.
   /// Throws as hash_ring::assign() does, and then changes nothing.
-  std::optional<ring_event> rebuild(const present_members::list& members);
+  std::optional<ring_event> rebuild(const present_members::list& members, revision number);
+
+  /// Appends an event that moves nothing, if this member has acquired a key in the revision
+  /// `acquired_since` or later, and `events` has none for this ring yet. For the writer only.
+  void add_token_event(revision acquired_since, std::vector<ring_event>& events) const;
 
   /// Replaces the member list without rebuilding the ring. If a ring node has no member in the new
   /// list, as after a failed rebuild, owner() and owners() leave it out.
@@ -67,6 +70,9 @@ class published_ring {
     /// compact record from which it is decoded, and most are never needed.
     mutable std::vector<std::atomic<const member*>> decoded;
   };
+
+  /// The event for the step from `before` to the current ring.
+  ring_event event_since(const ring_detail::snapshot& before, double moved) const;
 
   const std::string service_;  ///< The name of the ring's service; empty for the cluster ring.
   const std::string own_name_;

@@ -26,6 +26,9 @@ void merge_batches(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
   earlier.services_digest = later.services_digest;
   earlier.ring_changes += later.ring_changes;
+  earlier.revision = later.revision;
+  if (const auto since = later.acquired_since)
+    earlier.acquired_since = std::min(*since, earlier.acquired_since.value_or(*since));
   earlier.urgent = earlier.urgent || later.urgent;
   append(earlier.changes, later.changes);
   append(earlier.connectivity_events, later.connectivity_events);
@@ -204,14 +207,15 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
   std::vector<ring_event> events;
   attempt([&] {
     if (next.ring_changes == 0) return;
-    if (auto changed = ring_.rebuild(next.members)) events.push_back(std::move(*changed));
+    if (auto changed = ring_.rebuild(next.members, next.revision))
+      events.push_back(std::move(*changed));
   });
   attempt([&] {
     // `published_services_digest_` may be read only on the strand, although this function can also
     // run on the builder's thread. That thread gets only batches with `ring_changes > 0`, for which
     // the condition short-circuits before the read.
     if (next.ring_changes > 0 || next.services_digest != published_services_digest_)
-      service_rings_.rebuild(next.members, events);
+      service_rings_.rebuild(next.members, next.revision, events);
   });
   // Give every ring the new member list, even if it was not rebuilt or its rebuild has failed, so
   // that lookups return the members' current addresses and states.
@@ -219,6 +223,10 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
     ring_.set_members(next.members);
     service_rings_.set_members(next.members);
   });
+  if (next.acquired_since) {
+    ring_.add_token_event(*next.acquired_since, events);
+    service_rings_.add_token_events(*next.acquired_since, events);
+  }
   return events;
 }
 
@@ -231,6 +239,7 @@ void publisher::finish_publication(const batch& done) {
   if (std::exchange(published_services_digest_, done.services_digest) != done.services_digest ||
       done.ring_changes > 0)
     environment_->on_ring(ring_.view(), done.services_digest);
+  published_revision_ = done.revision;
   const auto now = environment_->now();
   coalescer_.on_published(done.ring_changes, !done.can_wait(), now, now - build_began_);
   for (const auto& each : done.when_published)

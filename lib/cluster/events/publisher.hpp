@@ -32,7 +32,10 @@ struct batch {
   std::vector<connectivity_event> connectivity_events;
   /// How many changes affect the ring. If none does, no ring is built.
   std::size_t ring_changes = 0;
-  std::uint64_t services_digest = 0;  ///< A hash of which members offer which services.
+  std::uint64_t services_digest = 0;      ///< A hash of which members offer which services.
+  cluster_detail::revision revision = 0;  ///< See lifecycle::current_revision().
+  /// Set if tokens have changed; see lifecycle_effects::tokens_changed.
+  std::optional<cluster_detail::revision> acquired_since;
   /// Functions to call on the strand once these changes are published. They must not call submit().
   std::vector<std::function<void()>> when_published;
   /// Set if a change is about this member itself. It is then published without waiting for more.
@@ -120,6 +123,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Returns null for an unknown member. Implements swim::config::record_in_rings.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
+  revision published_revision() const noexcept { return published_revision_; }
+
   /// Publishes the changes that were held back to share a ring build, if that delay is over.
   void advance();
 
@@ -138,7 +143,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   static void build_pending(std::shared_ptr<publisher> self);
   /// Makes a set of changes visible to the application's threads, and queues its events.
   void publish(batch& next);
-  /// Rebuilds and publishes the rings that `next` affects. Returns an event for each changed ring.
+  /// Rebuilds and publishes the rings that `next` affects. Returns an event for each ring that has
+  /// changed, or whose tokens have.
   std::vector<ring_event> publish_rings(batch& next);
   /// Notifies the driver of the published changes, and calls their `when_published` functions.
   void finish_publication(const batch& done);
@@ -172,6 +178,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::uint64_t submitted_services_digest_ = 0;
   /// That hash as of the last publication. When it changes, the services' rings must be rebuilt.
   std::uint64_t published_services_digest_ = 0;
+  revision published_revision_ = 0;
   base::time_point build_began_{};  ///< When the latest ring build began.
   coalescer coalescer_;
 };

@@ -24,7 +24,7 @@ std::shared_ptr<const published_ring> service_rings::build(std::string_view serv
     if (cache_.size() > max_rings) cache_.pop_back();
   }
   cached_ring& cached = cache_.front();
-  if (cached.members != members) cached.ring->rebuild(members);
+  if (cached.members != members) cached.ring->rebuild(members, 0);
   cached.members = members;
   return cached.ring;
 }
@@ -45,8 +45,9 @@ const published_ring& service_rings::add(std::string_view service) {
   present_members::list members;
   for (int tries = 0; tries < 3 && members != members_; ++tries) {
     members = members_;
+    const revision number = revision_;
     lock.unlock();
-    ring->rebuild(members);
+    ring->rebuild(members, number);
     lock.lock();
   }
   // Another thread may have added the same ring in the meantime.
@@ -57,18 +58,26 @@ const published_ring& service_rings::add(std::string_view service) {
                                                ": a member can use at most " +
                                                std::to_string(max_rings) + " service rings"});
   }
-  if (members != members_) ring->rebuild(members_);
+  if (members != members_) ring->rebuild(members_, revision_);
   rings_[count] = std::move(ring);
   count_.store(count + 1, std::memory_order_release);
   return *rings_[count];
 }
 
-void service_rings::rebuild(const present_members::list& members, std::vector<ring_event>& events) {
+void service_rings::rebuild(const present_members::list& members, revision number,
+                            std::vector<ring_event>& events) {
   const base::unique_lock lock(mutex_);
+  revision_ = number;
   members_ = members;
   for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i) {
-    if (auto changed = rings_[i]->rebuild(members)) events.push_back(std::move(*changed));
+    if (auto changed = rings_[i]->rebuild(members, number)) events.push_back(std::move(*changed));
   }
+}
+
+void service_rings::add_token_events(revision acquired_since,
+                                     std::vector<ring_event>& events) const {
+  for (std::size_t i = 0, count = count_.load(std::memory_order_acquire); i < count; ++i)
+    rings_[i]->add_token_event(acquired_since, events);
 }
 
 void service_rings::set_members(const present_members::list& members) {

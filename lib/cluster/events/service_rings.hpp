@@ -49,7 +49,11 @@ class service_rings {
 
   /// Rebuilds each maintained ring for the new member list, and appends an event to `events` for
   /// each ring that has changed.
-  void rebuild(const present_members::list& members, std::vector<ring_event>& events);
+  void rebuild(const present_members::list& members, revision number,
+               std::vector<ring_event>& events);
+
+  /// Calls published_ring::add_token_event() for each maintained ring.
+  void add_token_events(revision acquired_since, std::vector<ring_event>& events) const;
 
   /// Replaces the member list of each ring without a rebuild, for changes that move no key.
   void set_members(const present_members::list& members);
@@ -74,6 +78,9 @@ class service_rings {
   base::mutex mutex_;  ///< Guards `members_`, and all changes of `rings_`.
   present_members::list members_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
+  /// The revision of the last rebuild. A ring that is added later has no history, so all of its
+  /// keys count as acquired then.
+  revision revision_ LIFERING_GUARDED_BY(mutex_) = 0;
 
   base::mutex cache_mutex_;
   /// The results of build(), with the most recently used ring first.

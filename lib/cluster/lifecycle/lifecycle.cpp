@@ -325,7 +325,7 @@ void lifecycle::on_member_changed(const swim::member_changed& change) {
     seen.before = members_.apply(seen.after);
   }
   if (seen.after->name() == options_.name) {
-    if (change.kind == event_kind::declared_failed) ++interruptions_;
+    if (change.kind == event_kind::declared_failed) on_interruption();
     // Flap damping changes the gossiped phase without our command.
     if (change.kind == event_kind::updated) gossiped_role_ = role::of(*change.record);
     // The application has been notified of a new phase or weight before the protocol was.
@@ -335,6 +335,11 @@ void lifecycle::on_member_changed(const swim::member_changed& change) {
     publish_immediately();
   }
   effects_.emplace_back(std::move(seen));
+}
+
+void lifecycle::on_interruption() {
+  ++interruptions_;
+  settler_.on_interruption(current_revision());
 }
 
 void lifecycle::on_completed(const swim::completed& done) {
@@ -393,13 +398,16 @@ std::vector<lifecycle_effects::effect> lifecycle::advance(const component_report
   evaluate_bootstrap();
   advance_agreements(components, now);
   advance_leave(components, now);
+  if (const auto acquired_since = settler_.advance(now))
+    effects_.emplace_back(lifecycle_effects::tokens_changed{*acquired_since});
   if (std::exchange(wants_publication_, false))
     effects_.emplace_back(lifecycle_effects::publish{++requested_});
   return std::exchange(effects_, {});
 }
 
 base::time_point lifecycle::next_deadline() const noexcept {
-  base::time_point next = std::min(role_.next_deadline(), seed_wait_end_);
+  base::time_point next =
+      std::min({role_.next_deadline(), settler_.next_deadline(), seed_wait_end_});
   if (stage_ == lifecycle_stage::releasing_keys && is_published(leave_.publication))
     next = std::min(next, leave_.admission_end);
   if (stage_ == lifecycle_stage::handing_off) next = std::min(next, leave_.reports_end);
@@ -469,7 +477,7 @@ void lifecycle::update_own_record(base::time_point now) {
                                                 is_listed ? entry.state : member_state::left));
   if (*self == *self_) return;
   // Our epoch changes when the peers have known another process under our name.
-  if (self->present() != self_->present() || self->epoch != self_->epoch) ++interruptions_;
+  if (self->present() != self_->present() || self->epoch != self_->epoch) on_interruption();
   self_ = std::move(self);
   const auto before = members_.apply(self_);
   if (static_cast<bool>(before) != self_->present()) {

@@ -7,7 +7,7 @@
 //   1. Pass in the application's calls, and every effect of the protocol.
 //   2. Call advance() after that, at next_deadline(), and at least once a second.
 //   3. Carry out the effects that advance() returns, and publish members() as coalescing.hpp
-//   describes.
+//      describes. Report each publication with on_rings_published().
 #pragma once
 
 #include <chrono>
@@ -23,6 +23,7 @@
 #include "cluster/lifecycle/own_role.hpp"
 #include "cluster/lifecycle/present_members.hpp"
 #include "cluster/lifecycle/readiness.hpp"
+#include "cluster/lifecycle/settling.hpp"
 #include "swim/protocol.hpp"
 
 namespace lifering::cluster_detail {
@@ -59,6 +60,12 @@ struct member_changed {
 /// call that waits for this publication is completed.
 struct publish {
   std::uint64_t number;
+};
+
+/// Make tokens() visible to the application. Then notify the listeners of each ring in which this
+/// member has acquired a key in this revision or a later one.
+struct tokens_changed {
+  revision acquired_since;
 };
 
 /// Complete this call of the application, once all changes so far are published.
@@ -104,9 +111,10 @@ struct left {
   outcome result;
 };
 
-using effect = std::variant<command, member_changed, swim::connectivity_changed, publish,
-                            call_ended, begin_handoff, join_began, join_ended, cluster_bootstrapped,
-                            health_changed, damping_changed, incumbent_changed, left>;
+using effect =
+    std::variant<command, member_changed, swim::connectivity_changed, publish, tokens_changed,
+                 call_ended, begin_handoff, join_began, join_ended, cluster_bootstrapped,
+                 health_changed, damping_changed, incumbent_changed, left>;
 
 }  // namespace lifecycle_effects
 
@@ -155,6 +163,10 @@ class lifecycle {
 
   void on_effect(const swim::effect& effect);
   void on_published(std::uint64_t number);
+  /// The application sees the rings of this current_revision(). The call may be repeated.
+  void on_rings_published(revision published, base::time_point now) {
+    settler_.on_published(published, now);
+  }
 
   /// Takes every step that the inputs and the time allow, and returns the effects since the last
   /// call.
@@ -168,9 +180,11 @@ class lifecycle {
   lifecycle_status status() const noexcept;
   /// This member's own record. Its phase and weight can be newer than those that are gossiped.
   const swim::record_ptr& self() const noexcept { return self_; }
-  /// Increases whenever this member learns that others may have served all of its keys. Its own
-  /// rings need not show that, as after a pause; see cluster::owned_since().
-  std::uint64_t interruptions() const noexcept { return interruptions_; }
+  /// The revision of the rings that are built from members().
+  revision current_revision() const noexcept {
+    return members_.total_ring_changes() + interruptions_;
+  }
+  const token_state& tokens() const noexcept { return settler_.state(); }
   /// The present members, which the driver publishes.
   present_members& members() noexcept { return members_; }
   bool is_unhealthy() const noexcept { return role_.is_unhealthy(); }
@@ -224,6 +238,8 @@ class lifecycle {
   bool is_published(std::uint64_t publication) const noexcept;
 
   void on_member_changed(const swim::member_changed& change);
+  /// This member has learned that others may have served all of its keys, as after a pause.
+  void on_interruption();
   void on_completed(const swim::completed& done);
   void on_join_completed(const swim::completed& done, bool had_seeds);
   void join_in_background();
@@ -255,6 +271,7 @@ class lifecycle {
   present_members members_;
   swim::record_ptr self_;
   std::uint64_t interruptions_ = 0;
+  settler settler_{settling_time(options_.protocol)};
   lifering::connectivity connectivity_ = connectivity::alone;
   std::vector<lifecycle_effects::effect> effects_;
   std::uint64_t last_command_ = std::uint64_t{1} << 62;

@@ -52,8 +52,11 @@ swim::record_ptr present_members::apply(swim::record_ptr record) {
   const auto position = std::ranges::lower_bound(members, record->name(), {}, &swim::record::name);
   const bool known = position != members.end() && (*position)->name() == record->name();
   swim::record_ptr before = known ? *position : nullptr;
-  if (changes_ring(before.get(), record.get())) ++ring_changes_;
-  services_digest_ += digest_of_services(record.get()) - digest_of_services(before.get());
+  const bool is_ring_change = changes_ring(before.get(), record.get());
+  const auto services_change = digest_of_services(record.get()) - digest_of_services(before.get());
+  if (is_ring_change) ++ring_changes_;
+  if (is_ring_change || services_change != 0) ++total_ring_changes_;
+  services_digest_ += services_change;
   if (known && record->present()) {
     *position = std::move(record);
   } else if (known) {

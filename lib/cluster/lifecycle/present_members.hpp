@@ -45,6 +45,9 @@ class present_members {
   /// its zone or the keys and segments that are explicitly assigned to it change.
   std::size_t take_ring_changes() noexcept { return std::exchange(ring_changes_, 0); }
 
+  /// Counts all changes so far that affect the cluster ring or a service ring.
+  std::uint64_t total_ring_changes() const noexcept { return total_ring_changes_; }
+
   /// Each named service has a ring of the members that offer it. This is a hash of what those rings
   /// depend on beyond the cluster ring: who offers which service. It is 0 if there are no services.
   /// Two members with equal cluster rings and equal hashes have equal service rings.
@@ -56,6 +59,7 @@ class present_members {
   std::shared_ptr<record_list> draft_;  ///< The next list; null until something changes.
   /// The changes that require a ring rebuild; see take_ring_changes().
   std::size_t ring_changes_ = 0;
+  std::uint64_t total_ring_changes_ = 0;
   std::uint64_t services_digest_ = 0;  ///< A hash of which members offer which services.
 };
 

@@ -31,6 +31,8 @@ class observer {
 
   /// The member's published() has changed.
   virtual void on_published(member_id) {}
+  /// Its published().tokens have changed.
+  virtual void on_tokens_changed(member_id) {}
   /// It no longer waits for another process to give up its name.
   virtual void on_name_available(member_id) {}
   /// Its leave has completed, and its process is about to exit.

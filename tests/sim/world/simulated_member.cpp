@@ -74,6 +74,7 @@ void simulated_member::attach(const shared_records& formed) {
   own.published.members = own.lifecycle.members().publish();
   own.published.ring = change_of_ring({}, *own.published.members);
   own.published.versions = 1;
+  own.published.revision = own.lifecycle.current_revision();
   own.machine->set_ring_fingerprint(own.published.ring);
 }
 
@@ -202,6 +203,10 @@ std::vector<swim::any_input> simulated_member::advance_lifecycle() {
         overloaded{
             [&](lifecycle_effects::command& what) { commands.push_back(std::move(what.input)); },
             [&](lifecycle_effects::publish& what) { own.pending.number = what.number; },
+            [&](lifecycle_effects::tokens_changed&) {
+              own.published.tokens = own.lifecycle.tokens();
+              cluster_.notify(&observer::on_tokens_changed, id_);
+            },
             [&](swim::connectivity_changed& what) {
               own.pending.connectivity = what.connectivity;
               if (cluster_.trace.prints())
@@ -236,6 +241,8 @@ bool simulated_member::publish_if_due() {
   published_view& shown = own.published;
   const shared_records before = std::exchange(shown.members, own.lifecycle.members().publish());
   shown.connectivity = own.pending.connectivity;
+  shown.revision = own.lifecycle.current_revision();
+  own.lifecycle.on_rings_published(shown.revision, clock());
   if (const auto change = before == shown.members ? 0 : change_of_ring(*before, *shown.members)) {
     shown.ring += change;
     ++shown.versions;

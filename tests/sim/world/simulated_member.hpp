@@ -27,6 +27,8 @@ struct published_view {
   shared_records members = std::make_shared<const record_list>();
   std::uint64_t ring = 0;      ///< The sum of share_of() over `members`; 0 if the ring is empty.
   std::uint64_t versions = 0;  ///< How many rings the member has had.
+  cluster_detail::revision revision = 0;
+  cluster_detail::token_state tokens;
   lifering::connectivity connectivity = connectivity::alone;
   time_point ready_since = base::never;  ///< `never` while the member isn't ready.
 
