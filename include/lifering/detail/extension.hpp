@@ -158,10 +158,10 @@ class LIFERING_API extension {
   /// lib/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
-  /// After a new ring is published, further membership changes are coalesced for this time, so that
-  /// they cause only one rebuild.
+  /// After a new ring is published, further membership changes are coalesced for at least this
+  /// time, so that they cause only one rebuild.
   static constexpr std::chrono::milliseconds ring_coalescing_time() noexcept {
-    return std::chrono::milliseconds(300);
+    return std::chrono::milliseconds(20);
   }
 
   // Other members.

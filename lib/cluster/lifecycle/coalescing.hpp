@@ -19,11 +19,11 @@ class coalescer {
       : length_(length) {}
 
   /// Starts a period. While changes keep coming, it is extended to ten times the duration of the
-  /// last build, so that building takes about a tenth of the time. It never exceeds ten times its
-  /// shortest length.
+  /// last build, so that building takes about a tenth of the time. It is never extended beyond
+  /// `max_length`.
   void start(base::time_point now, base::duration last_build = {}) noexcept {
     earliest_ = now + length_;
-    latest_ = std::max(latest_, now + std::clamp(10 * last_build, length_, 10 * length_));
+    latest_ = std::max(latest_, now + std::max(length_, std::min(10 * last_build, max_length)));
   }
 
   void on_ring_change(base::time_point now) noexcept { last_change_ = now; }
@@ -37,10 +37,13 @@ class coalescer {
   /// When the pending changes are to be published, which may be in the past.
   base::time_point due(std::size_t ring_changes, bool is_urgent) const noexcept {
     if (ring_changes == 0 || is_urgent) return base::time_point::min();
-    return std::clamp(last_change_ + length_ / 3, earliest_, latest_);
+    // An extended period ends early once the changes have paused, for 100 ms by default.
+    return std::clamp(last_change_ + 5 * length_, earliest_, latest_);
   }
 
  private:
+  static constexpr base::duration max_length = std::chrono::seconds(3);
+
   base::duration length_;
   base::time_point last_change_{};
   // The bounds of due() in the current period.
