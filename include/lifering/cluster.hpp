@@ -169,9 +169,9 @@ class LIFERING_API cluster {
   /// Opens the UDP and TCP port, and joins `options::seeds` in the background until one responds.
   /// Blocks only to resolve a host name in `options::advertise`. Returns this object.
   ///
-  /// `towards` is needed only if you bind a wildcard address and pass your seeds to join() instead
-  /// of setting `options::seeds`. Set it to the IP address of one seed. The member then advertises
-  /// the local IP address that this host uses to reach that seed.
+  /// If you pass your seeds to join() instead of setting `options::seeds`, set `towards` to one of
+  /// them. The member then owns no keys until it has joined or bootstrapped a cluster. If it binds
+  /// a wildcard address, it advertises the local IP address that this host uses to reach that seed.
   ///
   /// Throws already_started or stopped. It also throws address_in_use, invalid_address, or an error
   /// of `options::control` or the transport, after which you may try again.
@@ -329,8 +329,8 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can handle
   /// requests. However, a member is not ready in any of these cases:
-  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits at most
-  ///     10 s for unresponsive seeds.
+  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits 10 s
+  ///     for its seeds, unless it is its own only seed.
   ///   - It has not joined a serving cluster yet, and a seed rejects it, for example because of a
   ///     wrong encryption key. Only a seed that has been serving longer than this member can do so.
   ///   - Its peers reject it, or another process has its name.

@@ -256,9 +256,9 @@ struct LIFERING_API options {
   std::string pins_file{};
 
   /// Whether the member may serve without having joined a peer. If true, a member that can't reach
-  /// its seeds creates (*bootstraps*) a cluster after at most 10 s, and a member without seeds
-  /// serves immediately. Setting this to false does not protect against a partition that occurs
-  /// after the member has joined.
+  /// its seeds creates (*bootstraps*) a cluster after 10 s. A member that has no seeds, or is its
+  /// own only seed, serves immediately. Setting this to false does not protect against a partition
+  /// that occurs after the member has joined.
   ///
   /// If false, a member bootstraps only if it is its own only seed: the seeds must resolve only to
   /// its own address for five seconds (or for ten probe intervals, if that is shorter). If the

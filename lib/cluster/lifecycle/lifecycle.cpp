@@ -33,6 +33,7 @@ swim::record_ptr lifecycle::prepare(swim::record_ptr configured, bool expects_jo
                                     base::time_point now) {
   stage_ = expects_join ? lifecycle_stage::joining : lifecycle_stage::running;
   seed_wait_end_ = now + max_seed_wait;
+  if (expects_join) role_.expect_join();
   role_.advance(now);  // Applies the warm-up, so that even the first gossiped weight is reduced.
   return role_.applied_to(std::move(configured));
 }

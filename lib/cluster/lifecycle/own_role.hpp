@@ -35,6 +35,8 @@ class own_role {
   void request(lifering::weight weight) { requested_.weight = weight; }
   void report_health(bool good, base::time_point now) { health_.report(good, now); }
 
+  /// The application will pass seeds to join(), which has the effect of `options::seeds`.
+  void expect_join() { serves_immediately_ = false; }
   /// Sets whether the member has joined or bootstrapped a cluster, and has lost no conflict since.
   void set_joined(bool has_joined) { has_joined_ = has_joined; }
   /// Sets whether flap damping applies; see swim/membership/flap_damping.hpp.
@@ -71,7 +73,7 @@ class own_role {
 
   const std::string name_;  ///< This member's name.
   /// Whether this member may own keys before it has joined a cluster.
-  const bool serves_immediately_;
+  bool serves_immediately_;
   health_rule health_;    ///< Decides from the application's reports whether we are unhealthy.
   warm_up_rule warm_up_;  ///< Increases our weight gradually after we begin to serve.
   role requested_;        ///< The phase and weight that the application has requested.

@@ -67,6 +67,13 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   log_(log_level::warning, line);
 }
 
+void status_log::bootstrap_delayed(base::duration wait) const {
+  log_(log_level::info,
+       "Waiting up to " + std::to_string(wait / std::chrono::seconds(1)) +
+           " s before bootstrapping a new cluster, because a running cluster may be briefly "
+           "unreachable. A member that is its own only seed does not wait.");
+}
+
 void status_log::damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const {
   if (!is_damped) return log_(log_level::info, "Flap damping has ended.");
   // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.

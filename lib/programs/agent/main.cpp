@@ -129,8 +129,6 @@ class agent {
   /// The warnings that applied to the previous ring, kept so that they aren't logged again. Only
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
-  /// The member has been rejected or has waited for its name. Only the listeners use this.
-  bool was_rejected_ = false;
   output out_;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
@@ -139,17 +137,13 @@ class agent {
 
 void agent::on_event(const lifering::event& event) {
   if (const auto* current = std::get_if<lifering::connectivity_event>(&event)) {
-    was_rejected_ |= current->connectivity == lifering::connectivity::rejected;
     const std::string ready =
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
   }
-  // Tell systemd that we are ready if we have started a new cluster on our own, which may happen
-  // long after join(). We recognize that by a ring whose only member is ourselves.
-  if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
-    const lifering::monitor member(cluster_);
-    if ((!member.settings().serve_alone || was_rejected_) && ring->members == 1 &&
-        ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
+  // The first member of a cluster has no peer to join, and is ready once it has bootstrapped.
+  if (const auto* current = std::get_if<lifering::readiness_event>(&event)) {
+    if (current->readiness && arguments_.joins() && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
   ready_printed_.wait();
@@ -199,16 +193,16 @@ void agent::print_ready() {
 void agent::join() {
   if (!arguments_.joins()) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  cluster_.join(arguments_.seeds,
-                [this, alone = lifering::monitor(cluster_).settings().serve_alone](
-                    const lifering::result<>& joined) {
-                  // A member normally reports that it is ready once it has joined another. The
-                  // first member of a cluster finds no peer to join, so it has to report that here.
-                  const bool is_first_member =
-                      joined ? cluster_.members().size() == 1
-                             : alone && joined.error() == lifering::errc::no_seed_responded;
-                  if (is_first_member) notify_service_manager("READY=1");
-                });
+  cluster_.join(arguments_.seeds, [this](const lifering::result<>& joined) {
+    // A first member that waits for an operator or for more members would exceed the start timeout.
+    const lifering::options& given = arguments_.options;
+    const bool is_first_member =
+        joined ? cluster_.members().size() == 1
+               : given.serve_alone && joined.error() == lifering::errc::no_seed_responded;
+    if (is_first_member &&
+        (given.phase != lifering::member_phase::serving || given.bootstrap_expect > 1))
+      notify_service_manager("READY=1");
+  });
 }
 
 int agent::run() {
@@ -216,7 +210,7 @@ int agent::run() {
   lifering::messenger(cluster_).on_message(
       [this](const lifering::message& message) { on_message(message); });
   try {
-    cluster_.start(arguments_.seeds.empty() ? "" : arguments_.seeds.front());
+    cluster_.start(arguments_.first_seed());
   } catch (const std::system_error& error) {
     ready_printed_.count_down();
     // Any error but an invalid option is worth another try: an address that doesn't work now may

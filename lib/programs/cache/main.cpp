@@ -51,7 +51,7 @@ bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
-  // If no seed responds, we may be the first member, so we continue alone. If our name is in use,
+  // If no seed responds, we may be the first member, so we continue. If our name is in use,
   // we wait for it. Any other error points to a wrong configuration and ends the program.
   if (joined.error() != lifering::errc::no_seed_responded &&
       joined.error() != lifering::errc::name_in_use)
@@ -66,14 +66,14 @@ int run(const memcache::arguments& given) {
   lifering::extension(cluster).attach(client_port_readiness, "clients");
   lifering::extension(cluster).report(client_port_readiness,
                                       lifering::component_report{.available = false});
-  cluster.start();
+  cluster.start(given.member.first_seed());
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.node.memory);
   lifering::cache_detail::node_driver node(cluster, items, given.node);
   memcache::server clients(given.clients, given.threads, cluster, node);
   join(cluster, given.member);
-  // With --bootstrap-expect or --no-serve-alone, the member stays in the phase `joining` until it
-  // has found enough peers. Until then it can't serve clients, nor while it waits for its name.
+  // The member stays in the phase `joining` until it has joined or bootstrapped a
+  // cluster. Until then it can't serve clients, nor while it waits for its name.
   const auto awaits_cluster = [&] {
     const auto joining = lifering::member_phase::joining;
     const lifering::member self = cluster.self();

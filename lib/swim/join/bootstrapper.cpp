@@ -148,6 +148,11 @@ bool bootstrapper::awaits_seed() const noexcept {
          std::ranges::any_of(seeds_, [this](const seed_state& seed) { return is_awaited(seed); });
 }
 
+bool bootstrapper::awaits_first_contact() const noexcept {
+  return shared_.seniority.is_proposing() && shared_.peer_count() == 0 && !is_only_seed_ &&
+         has_seeds_ && shared_.now() < started_ + max_wait;
+}
+
 bool bootstrapper::is_awaited(const seed_state& seed) const noexcept {
   return seed.cleared_at < shared_.seniority.proposed_at() &&
          shared_.table.find_address(seed.address) == no_member;
@@ -220,7 +225,8 @@ void bootstrapper::advance_proposal(bool is_joining) {
     awaited.push_back(seed.address);
     is_contested = is_contested || seed.is_contested;
   }
-  const bool is_complete = awaited.empty() && unresolved_.empty() && !expects_join_;
+  const bool is_complete =
+      awaited.empty() && unresolved_.empty() && !expects_join_ && !awaits_first_contact();
   if (is_complete || (is_overdue && !is_contested))
     return shared_.seniority.establish(shared_.now());
   const base::time_point next = shared_.now() + shared_.paced(shared_.probe_interval());

@@ -12,7 +12,8 @@
 //
 // It then contacts every seed that is not a peer. The proposal succeeds unless a seed with more
 // seniority rejects it. A seed that is unresponsive for `max_wait` is ignored. A process that has
-// peers also waits until one of them has accepted it within the last probe interval.
+// met nobody waits that long in any case, unless it is its own only seed. One that has peers waits
+// until one of them has accepted it within the last probe interval.
 #pragma once
 
 #include <chrono>
@@ -61,6 +62,10 @@ class bootstrapper {
   /// Whether a seed may still tell us of a running cluster. A process that started without seeds is
   /// established immediately, so it waits up to `max_wait` for those that it is given later.
   bool awaits_seed() const noexcept;
+  /// Whether this process has met nobody, and must therefore wait until `max_wait` after its start.
+  /// A failed lookup or a refused connection does not show that no cluster is running.
+  /// Evidence: the scenario start-behind-brief-fault.
+  bool awaits_first_contact() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
   bool has_serving_peer() const noexcept;
 
@@ -120,6 +125,7 @@ class bootstrapper {
   shared_state& shared_;
   const local_member& local_;
   stream_handler& streams_;
+  const base::time_point started_ = shared_.now();
   std::vector<seed_state> seeds_;
   std::set<std::string> unresolved_;  ///< The seeds whose first lookup has not ended.
   /// The application is going to join, but has not told us its seeds yet.

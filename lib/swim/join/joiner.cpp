@@ -84,16 +84,14 @@ void joiner::conclude() {
   if (join.rejection) return finish(join.rejection, 0);
   if (!join.resolving.empty() || !join.lookup_errors.empty() || !join.configured.empty())
     return finish(errc::no_seed_responded, 0);
-  // With the option `bootstrap_expect`, a cluster is founded only when that many members are
-  // present, so the join ends without founding one.
-  if (shared_.settings.bootstrap_expect > 0) return finish({}, 0);
   // Every seed is ourselves or can't reject us, so we may be the first member. Before we bootstrap
-  // a new cluster we repeat the lookups for a while, in case a running cluster shows up.
+  // a new cluster we repeat the lookups for a while, in case a running cluster shows up. The
+  // option `bootstrap_expect` replaces that wait.
   // Evidence: the scenario mixed-cold-start-one-bad.
   const auto wait =
       std::min<base::duration>(10 * shared_.probe_interval(), std::chrono::seconds(5));
-  if (!bootstrapper_.awaits_bootstrap() || join.seeds.empty() ||
-      shared_.now() - join.first_lookup >= wait) {
+  if (!bootstrapper_.awaits_bootstrap() || shared_.settings.bootstrap_expect > 0 ||
+      join.seeds.empty() || shared_.now() - join.first_lookup >= wait) {
     bootstrapper_.on_only_seed();
     return finish({}, 0);
   }

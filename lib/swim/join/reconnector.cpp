@@ -52,6 +52,12 @@ void reconnector::reconnect_soon() {
 }
 
 base::duration reconnector::next_pause() {
+  // With a backoff, the wait could end before we try again. Evidence: the scenario
+  // start-behind-brief-fault.
+  if (bootstrapper_.awaits_first_contact()) {
+    backoff_doublings_ = 0;
+    return shared_.probe_interval();
+  }
   const base::duration first = 4 * shared_.probe_interval();
   // The more members search, the longer each may pause. A rejected or isolated member cannot rely
   // on its peers to search too.
