@@ -137,8 +137,8 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// block all signals except those of a crash, and SIGPROF and SIGVTALRM, which profilers use.
 ///
 /// Names. If two processes have the same name, a replacement that the cluster has admitted keeps
-/// it, and otherwise the older process does. The other process owns no keys, is not ready, and has
-/// the connectivity `rejected`. It joins automatically when the name becomes available.
+/// it, and otherwise the older process does. The other process has empty rings, is not ready, and
+/// has the connectivity `rejected`. It joins automatically when the name becomes available.
 ///
 /// Errors (see <lifering/error.hpp>). Before start(), functions that act on the cluster throw
 /// errc::not_started. After the member has stopped, these functions return errc::stopped or do
@@ -268,8 +268,8 @@ class LIFERING_API cluster {
 
   /// The member that owns a key. The result is empty if the key is empty or no member owns keys.
   /// With `options::seeds`, it is therefore empty just after start(), until this member has joined.
-  /// Takes no lock. Allocates memory in the same cases as ring(), and also the first time that it
-  /// returns a given member after a change.
+  /// It is also empty while this process waits for its name. Takes no lock. Allocates memory in the
+  /// same cases as ring(), and also the first time that it returns a given member after a change.
   member_view owner(std::string_view key) const;
 
   /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().

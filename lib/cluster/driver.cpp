@@ -709,6 +709,7 @@ void cluster_driver::submit_batch() {
   batch next = std::exchange(batch_, {});
   present_members& members = lifecycle_.members();
   next.members = members.publish();
+  next.is_outdated = members.is_outdated();
   next.ring_changes = members.take_ring_changes();
   next.services_digest = members.services_digest();
   next.revision = lifecycle_.current_revision();

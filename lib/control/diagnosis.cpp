@@ -117,13 +117,6 @@ std::optional<finding> compare_settings(const process_evidence& evidence) {
   if (!inspected.same_placement) return wrong(errc::wrong_placement, inspected.detail);
   if (!evidence.responds_as_advertised)
     return wrong(errc::invalid_address, inspected.advertised.to_string());
-  if (evidence.incumbent && inspected.name == evidence.self.name) {
-    finding waiting = misconfigured(errc::name_in_use,
-                                    describe_process(evidence.self.name, evidence.self.address),
-                                    "by the member at " + evidence.incumbent->to_string());
-    waiting.side = "here";
-    return waiting;
-  }
   const auto& namesake = evidence.member_with_name;
   if (namesake && namesake->epoch != inspected.epoch && namesake->address != inspected.advertised)
     return wrong(errc::name_in_use, "by the member at " + namesake->address.to_string());
@@ -363,6 +356,14 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
   if (!evidence.health.faults.empty())
     text += " However, the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
   return {"none", "", text};
+}
+
+finding waiting_finding(const member& self, const endpoint& incumbent) {
+  finding waiting = misconfigured(errc::name_in_use, describe_process(self.name, self.address),
+                                  "by the member at " + incumbent.to_string());
+  waiting.side = "here";
+  waiting.explanation += " To diagnose another process, run this command on a member.";
+  return waiting;
 }
 
 finding unknown_name_finding(const std::string& name) {

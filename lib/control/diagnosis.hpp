@@ -65,8 +65,6 @@ struct process_evidence {
   std::string isolation_advice{};
   /// The name of this member's transport. Empty for the default, UDP and TCP.
   std::string transport{};
-  /// The address of the process that has this member's name, while this member waits for the name.
-  std::optional<endpoint> incumbent{};
 
   /// Whether the target has responded over UDP or TCP. The two fields are error codes, so an empty
   /// one means success.
@@ -85,6 +83,9 @@ finding diagnose(const rejection& rejected, const std::string& reporter, std::ch
 /// The finding for a member without faults. If the member owns no keys on `ring`, the text explains
 /// why.
 finding healthy_finding(const process_evidence& evidence, const ring_table& ring);
+
+/// The finding that this member, `self`, waits for its name, which the process at `incumbent` has.
+finding waiting_finding(const member& self, const endpoint& incumbent);
 
 /// The finding for a name that no member knows.
 finding unknown_name_finding(const std::string& name);

@@ -234,7 +234,7 @@ void write_summary(health_report& health, const health_query_result& results) {
     health.headline = "No faults found on " + heard + " of " + count + " members.";
     text = health.headline + " No health report from: " + base::name_list(health.unheard) + '.';
   } else if (!health.warning.empty()) {
-    health.headline = "A component reports a warning.";
+    health.headline = "A member reports a warning.";
     text = "Warning (" + count + " members present): " + health.warning + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
@@ -273,6 +273,11 @@ health_report evaluate_health(cluster& local, const health_query_result& results
               is_isolated ? "" : join_problem);
     if (is_isolated)
       health.faults.back().text += ". " + advice_when_isolated(local.name(), members);
+  }
+  // The members ignore a process that waits for its name, so it knows nothing of their health.
+  if (is_out_of_touch && extension(local).incumbent()) {
+    write_summary(health, results);
+    return health;
   }
 
   auto absent = absent_by_state(local, results, counted);

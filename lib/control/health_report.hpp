@@ -37,7 +37,7 @@ struct health_report {
   member_names left;        ///< The members that have left recently and have not been replaced.
   std::string fingerprint;  ///< The checksum of the ring.
   std::vector<std::string> advice;  ///< Suggestions for better settings. They are not faults.
-  /// The reports of members whose components have a warning, or empty. They are not faults.
+  /// The reports of members that have a warning, or empty. They are not faults.
   std::string warning;
 
   /// The members that have a fault with that cause.

@@ -151,7 +151,6 @@ class investigation {
     process_evidence evidence{cluster_.self(), own == connectivity::joined, address, listed_member};
     if (own == connectivity::isolated)
       evidence.isolation_advice = advice_when_isolated(cluster_.name(), cluster_.members());
-    evidence.incumbent = extension(cluster_).incumbent();
     evidence.transport = transport_name(cluster_);
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
@@ -353,7 +352,10 @@ response get_why(context& shared, const request& req) {
   if (target.empty() || target.size() > 255)
     throw http_error(
         400, "invalid target " + base::quoted(target) + ": expected a member name or HOST:PORT");
-  const auto all = investigation(shared, target).run();
+  // The members ignore a process that waits for its name, which would look like a firewall.
+  const auto incumbent = extension(shared.cluster).incumbent();
+  const auto all = incumbent ? std::vector{waiting_finding(shared.cluster.self(), *incumbent)}
+                             : investigation(shared, target).run();
   auto findings = json::array();
   for (const auto& each : all)
     findings.push_back(

@@ -137,6 +137,8 @@ class protocol {
 
   /// The process that has this member's name while this member waits for it, and otherwise null.
   record_ptr incumbent() const noexcept { return local_.incumbent(); }
+  /// The address of another process that is waiting for our name, if there is one.
+  std::optional<endpoint> waiting_duplicate() const noexcept { return local_.waiting_duplicate(); }
 
   /// Whether this member must stay drained because it has failed repeatedly; see flap_damping.hpp.
   bool is_damped() const noexcept { return damping_.is_active(); }

@@ -130,7 +130,7 @@ class generator {
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};
       case 7: return view_entries{entries(), flag()};
-      case 8: return swim::rejection{static_cast<rejection_reason>(below(9)), "x"};
+      case 8: return swim::rejection{static_cast<rejection_reason>(below(10)), "x"};
       case 9: return user_message{receiver, "x"};
       case 10: return view_compare{std::vector<std::uint64_t>(std::size_t{1} << below(8), 1)};
       case 11: return view_summary{1U << below(8), {0}, {hash_bytes(name())}, {number()}};

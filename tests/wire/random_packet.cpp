@@ -146,7 +146,7 @@ class maker {
       case 6:
         return view_entries();
       case 7:
-        return swim::rejection{static_cast<swim::rejection_reason>(random_.below(9)),
+        return swim::rejection{static_cast<swim::rejection_reason>(random_.below(10)),
                                text(swim::max_name), number()};
       case 8:
         return swim::user_message{number(), text(size_ == extent::small ? 100 : 70'000)};

@@ -27,7 +27,7 @@ struct member_condition {
   /// One call of a listener or a callback has been running for longer than `max_call_time`.
   bool is_stalled = false;
   std::string component_reports{};  ///< The status texts of its components, as far as they fit.
-  bool has_warning = false;         ///< See component_report::warning.
+  bool has_warning = false;         ///< A component has a warning, or a duplicate waits.
   /// If flap damping keeps the member drained, for how much longer. It is 0 if the time has
   /// elapsed, but no peer has responded to the member since.
   std::optional<std::chrono::seconds> flap_damping_left{};

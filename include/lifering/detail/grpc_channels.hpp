@@ -156,9 +156,6 @@ class channel_pool {
     const std::lock_guard lock(mutex_);
     if (has_terminated_ && (name.empty() || !stream_key.empty()))
       return {.error_message = "this member has left the cluster", .is_permanent = true};
-    // Our ring is no longer updated, so the recipient might serve a key that it doesn't own.
-    if (monitor(cluster_).connectivity() == connectivity::rejected)
-      return {.error_message = "this member has been rejected by the cluster"};
     if (name.empty()) return {.error_message = "the key has no owner"};
     const member_list present = cluster_.members();
     const member* const target = present.find(name);

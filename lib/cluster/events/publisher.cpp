@@ -24,6 +24,7 @@ void append(auto& to, auto& from) {
 /// Adds the changes in `later` to `earlier`, so that both are published together.
 void merge_batches(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
+  earlier.is_outdated = later.is_outdated;
   earlier.services_digest = later.services_digest;
   earlier.ring_changes += later.ring_changes;
   earlier.revision = later.revision;
@@ -63,9 +64,12 @@ member_list publisher::members() const {
 
 std::shared_ptr<const published_ring> publisher::ring_of(std::string_view service) const {
   const published_ring* const kept = service.empty() ? &ring_ : service_rings_.find(service);
-  if (kept == nullptr) return service_rings_.build(service, records());
   // Return a non-owning shared_ptr. That is safe, because this ring lives as long as the publisher.
-  return {std::shared_ptr<void>(), kept};
+  if (kept != nullptr) return {std::shared_ptr<void>(), kept};
+  base::unique_lock lock(mutex_);
+  const present_members::list members = ring_members_;
+  lock.unlock();
+  return service_rings_.build(service, members);
 }
 
 publisher::counts publisher::count() const {
@@ -186,6 +190,7 @@ void publisher::publish(batch& next) {
   {
     const base::unique_lock lock(mutex_);
     records_ = next.members;
+    ring_members_ = next.ring_members();
     old = std::exchange(members_, std::nullopt);
     if (!next.connectivity_events.empty())
       connectivity_ = next.connectivity_events.back().connectivity;
@@ -204,24 +209,24 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
       next.error = std::make_error_code(std::errc::not_enough_memory);
     }
   };
+  const present_members::list members = next.ring_members();
   std::vector<ring_event> events;
   attempt([&] {
     if (next.ring_changes == 0) return;
-    if (auto changed = ring_.rebuild(next.members, next.revision))
-      events.push_back(std::move(*changed));
+    if (auto changed = ring_.rebuild(members, next.revision)) events.push_back(std::move(*changed));
   });
   attempt([&] {
     // `published_services_digest_` may be read only on the strand, although this function can also
     // run on the builder's thread. That thread gets only batches with `ring_changes > 0`, for which
     // the condition short-circuits before the read.
     if (next.ring_changes > 0 || next.services_digest != published_services_digest_)
-      service_rings_.rebuild(next.members, next.revision, events);
+      service_rings_.rebuild(members, next.revision, events);
   });
   // Give every ring the new member list, even if it was not rebuilt or its rebuild has failed, so
   // that lookups return the members' current addresses and states.
   attempt([&] {
-    ring_.set_members(next.members);
-    service_rings_.set_members(next.members);
+    ring_.set_members(members);
+    service_rings_.set_members(members);
   });
   if (next.acquired_since) {
     ring_.add_token_event(*next.acquired_since, events);

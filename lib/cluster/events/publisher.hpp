@@ -28,6 +28,7 @@ namespace lifering::cluster_detail {
 /// from one step of the protocol, or is merged from several.
 struct batch {
   present_members::list members;  ///< The present members after the changes.
+  bool is_outdated = false;       ///< See present_members::is_outdated().
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
   /// How many changes affect the ring. If none does, no ring is built.
@@ -41,6 +42,11 @@ struct batch {
   /// Set if a change is about this member itself. It is then published without waiting for more.
   bool urgent = false;
   std::error_code error{};  ///< Set by the publisher if the ring could not be built.
+
+  /// The members from which the rings are built.
+  present_members::list ring_members() const {
+    return is_outdated ? std::make_shared<const record_list>() : members;
+  }
 
   /// Whether publication may be delayed, so that one ring build covers later changes too.
   bool can_wait() const noexcept { return !urgent && when_published.empty(); }
@@ -160,6 +166,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// The published member list, in the protocol's compact form.
   present_members::list records_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
+  /// The members from which the published rings were built.
+  present_members::list ring_members_ LIFERING_GUARDED_BY(mutex_) = records_;
   /// `records_` decoded as a member_list. It is created by the first call of members().
   mutable std::optional<member_list> members_ LIFERING_GUARDED_BY(mutex_);
   /// The changes that are waiting to be published. The builder's thread takes them while

@@ -441,8 +441,10 @@ void lifecycle::update_connectivity() {
 void lifecycle::update_incumbent() {
   const swim::record_ptr other = protocol_->incumbent();
   const auto address = other ? std::optional(other->address) : std::nullopt;
-  if (std::exchange(incumbent_, address) != address)
-    effects_.emplace_back(lifecycle_effects::incumbent_changed{address});
+  if (std::exchange(incumbent_, address) == address) return;
+  effects_.emplace_back(lifecycle_effects::incumbent_changed{address});
+  members_.set_outdated(address.has_value());  // A waiting process receives no gossip.
+  publish_immediately();
 }
 
 void lifecycle::update_seniority() {
@@ -499,6 +501,7 @@ lifecycle_status lifecycle::status() const noexcept {
           .is_starting = is_starting_,
           .seed_rejection = seed_rejection_,
           .incumbent = incumbent_,
+          .waiting_duplicate = protocol_->waiting_duplicate(),
           .has_recently_failed_peers = has_recently_failed_peers_,
           .is_leaving = is_leaving(),
           .is_damped = role_.is_damped(),

@@ -75,6 +75,13 @@ present_members::list present_members::publish() {
   return published_;
 }
 
+void present_members::set_outdated(bool is_outdated) noexcept {
+  if (std::exchange(is_outdated_, is_outdated) == is_outdated) return;
+  ring_changes_ +=
+      published_->size() + 1;  // The build takes as long as if all members had changed.
+  ++total_ring_changes_;
+}
+
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
                                   const placement_options& placement) {
   std::vector<ring_node> nodes;

@@ -40,6 +40,10 @@ class present_members {
   /// unless apply() was called since.
   list publish();
 
+  /// While the list is outdated, all rings must be empty, so that no request is routed by it.
+  void set_outdated(bool is_outdated) noexcept;
+  bool is_outdated() const noexcept { return is_outdated_; }
+
   /// Returns how many changes since the last call require a rebuild of the ring, and resets that
   /// count. That is so when a serving member appears, disappears or restarts, or when its weight,
   /// its zone or the keys and segments that are explicitly assigned to it change.
@@ -57,6 +61,7 @@ class present_members {
   /// The member list that publish() has returned last.
   list published_ = std::make_shared<const record_list>();
   std::shared_ptr<record_list> draft_;  ///< The next list; null until something changes.
+  bool is_outdated_ = false;
   /// The changes that require a ring rebuild; see take_ring_changes().
   std::size_t ring_changes_ = 0;
   std::uint64_t total_ring_changes_ = 0;

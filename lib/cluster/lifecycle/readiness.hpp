@@ -41,6 +41,8 @@ struct lifecycle_status {
   std::error_code seed_rejection{};
   /// The address of the process that has this member's name, while this member waits for the name.
   std::optional<endpoint> incumbent{};
+  /// The address of a process that waits for this member's name.
+  std::optional<endpoint> waiting_duplicate{};
   /// Whether this member is alone, and has recently declared a peer failed without a witness.
   bool has_recently_failed_peers = false;
   bool is_leaving = false;

@@ -27,10 +27,17 @@ bool is_out_of_descriptors() {
 
 member_condition condition_of(cluster_driver& driver) {
   member_condition condition;
-  const member_phase phase = driver.state().self->phase;
+  const auto state = driver.state();
+  const member_phase phase = state.self->phase;
   std::string& text = condition.component_reports;
   text = driver.routed_calls().describe_faults();
   condition.is_degraded = !text.empty();
+  if (const auto& duplicate = state.lifecycle.waiting_duplicate) {
+    condition.has_warning = true;
+    if (!text.empty()) text += "; ";
+    text += "a duplicate at " + duplicate->to_string() +
+            ", which takes over the name when the member stops";
+  }
   for (const auto& [name, report] : driver.components().reports()) {
     condition.is_rebalancing |= !report.available || report.settled_in != phase;
     condition.is_degraded |= report.degraded;

@@ -63,7 +63,8 @@ void observations::refresh_tombstones(const swim::protocol& protocol) {
     const bool gone = state == member_state::failed || state == member_state::left;
     if (gone && record->name() != name_) entries.push_back({record, incarnation, state});
   };
-  if (protocol.tombstones() > 0) protocol.for_each_member(collect);
+  // A process that waits for its name would not learn that a peer has returned.
+  if (protocol.tombstones() > 0 && !protocol.incumbent()) protocol.for_each_member(collect);
   auto unreplaced = entries.empty() ? entries : protocol.unreplaced();
   const base::unique_lock lock(mutex_);
   tombstones_ = std::move(entries);

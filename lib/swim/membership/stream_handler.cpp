@@ -173,6 +173,8 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
     if (outcome.error == errc::name_in_use) local_.on_name_in_use(state.peer, content);
+    // Evidence: the scenario all-replacements-wait.
+    if (rejected->reason == rejection_reason::awaits_name) local_.on_name_available();
     close(state, outcome);
   } else if (state.kind == purpose::request) {
     close(state, {.reply = &content});
@@ -333,7 +335,7 @@ void stream_handler::resume_exchange(stream_state& state) {
 // Ending streams.
 
 void stream_handler::reject_join(stream_state& state, const sender& from, rejection response) {
-  if (response.reason != rejection_reason::busy)
+  if (to_error(response.reason) != errc::busy)
     shared_.emit(join_rejected{from.name, state.peer, response.detail, to_error(response.reason)});
   reject_stream(state, std::move(response));
 }

@@ -212,6 +212,14 @@ TEST_CASE("a process that is ready while it waits for its name violates Safe joi
                  });
 }
 
+TEST_CASE("a process that has a ring while it waits for its name violates Safe joins",
+          "[guarantees]") {
+  check_detected("nodes 4\nabsent 4\nat 5s cut 2 | * for 20s\nat 15s start 4 as 2\nuntil 50s",
+                 "it routes requests, although it waits", [](sim::cluster& all) {
+                   falsify(all, 45s, 2, [](published_view& shown) { shown.ring = 1; });
+                 });
+}
+
 TEST_CASE("a replacement that loses its name to its predecessor violates Safe joins",
           "[guarantees]") {
   check_detected("nodes 4\nabsent 4\nat 5s cut 2 | * for 20s\nat 15s start 4 as 2\nuntil 40s",

@@ -71,7 +71,7 @@ void simulated_member::attach(const shared_records& formed) {
   if (formed) own.machine->adopt_view(clock(), *formed);
   own.lifecycle.attach(*own.machine, formed);
   own.lifecycle.members().take_ring_changes();
-  own.published.members = own.lifecycle.members().publish();
+  own.published.members = own.published.ring_members = own.lifecycle.members().publish();
   own.published.ring = change_of_ring({}, *own.published.members);
   own.published.versions = 1;
   own.published.revision = own.lifecycle.current_revision();
@@ -239,11 +239,16 @@ bool simulated_member::publish_if_due() {
   const bool is_urgent = own.pending.number != 0;
   if (clock() < own.coalescer.due(own.pending.ring_changes, is_urgent)) return false;
   published_view& shown = own.published;
-  const shared_records before = std::exchange(shown.members, own.lifecycle.members().publish());
+  shown.members = own.lifecycle.members().publish();
   shown.connectivity = own.pending.connectivity;
   shown.revision = own.lifecycle.current_revision();
   own.lifecycle.on_rings_published(shown.revision, clock());
-  if (const auto change = before == shown.members ? 0 : change_of_ring(*before, *shown.members)) {
+  const shared_records old_ring =
+      std::exchange(shown.ring_members, own.lifecycle.members().is_outdated()
+                                            ? std::make_shared<const record_list>()
+                                            : shown.members);
+  const bool has_new_ring = old_ring != shown.ring_members;
+  if (const auto change = has_new_ring ? change_of_ring(*old_ring, *shown.ring_members) : 0) {
     shown.ring += change;
     ++shown.versions;
     machine().set_ring_fingerprint(shown.ring);
@@ -253,7 +258,7 @@ bool simulated_member::publish_if_due() {
     own.lifecycle.on_published(std::exchange(own.pending.number, 0));
     own.must_advance = true;
   }
-  return before != shown.members;
+  return has_new_ring;
 }
 
 bool simulated_member::update_readiness() {

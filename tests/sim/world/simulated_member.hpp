@@ -25,8 +25,9 @@ using shared_records = cluster_detail::present_members::list;
 /// What a member shows to its application.
 struct published_view {
   shared_records members = std::make_shared<const record_list>();
-  std::uint64_t ring = 0;      ///< The sum of share_of() over `members`; 0 if the ring is empty.
-  std::uint64_t versions = 0;  ///< How many rings the member has had.
+  shared_records ring_members = members;  ///< Those from which the ring is built.
+  std::uint64_t ring = 0;                 ///< The sum of share_of() over `ring_members`.
+  std::uint64_t versions = 0;             ///< How many rings the member has had.
   cluster_detail::revision revision = 0;
   cluster_detail::token_state tokens;
   lifering::connectivity connectivity = connectivity::alone;

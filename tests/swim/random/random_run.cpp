@@ -496,7 +496,7 @@ body random_run::forged_body(std::size_t receiver) {
   const std::uint64_t sequence = hosts_[receiver].last_sequence + (one_in(4) ? 1 : 0);
   const std::uint64_t target = hash_bytes(one_in(4) ? name : cluster_.name(receiver));
   const auto buckets = one_of({0u, 1u, 2u, 3u, 128u, 256u});
-  const auto reason = static_cast<rejection_reason>(below(9));
+  const auto reason = static_cast<rejection_reason>(below(10));
   return one_of<body>(
       {ping{sequence, name, target_record->epoch},
        ping_request{sequence, name, target_record->epoch, target_record->address, 10},
