@@ -119,6 +119,10 @@ struct connection {
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
+  /// Makes a stream end after the events that it has now, so that it is never suspended again.
+  void end_stream() {
+    if (const auto more = std::exchange(resp.more, nullptr)) resp.body += more({});
+  }
   void close() {
     state = stage::closing;
     resume();
@@ -381,11 +385,12 @@ std::chrono::milliseconds server::resume_long_polls() {
 
 /// Runs when the server stops. Sends the responses that are still due, as far as that is possible
 /// without blocking; the response to the POST /leave that ends the process is one of them. It also
-/// resumes every connection, because MHD_stop_daemon() requires that none is suspended.
+/// resumes every connection, because MHD_stop_daemon() requires that none is suspended. No request
+/// may begin to wait once `stopping_` is set.
 void server::finish_requests() {
   for (auto& client : connections_) {
     if (client.worker_job && client.worker_job->worker.joinable()) client.worker_job->worker.join();
-    if (const auto more = std::exchange(client.resp.more, nullptr)) client.resp.body += more({});
+    client.end_stream();
     client.resume();
   }
   // Sending a response takes several calls of MHD_run(), because each call writes only the headers,
@@ -510,6 +515,7 @@ MHD_Result server::send_worker_response(connection& client) {
   LIFERING_CHECK(client.worker_job->is_done);
   client.resp = std::move(std::exchange(client.worker_job, nullptr)->resp);
   client.last_active = std::chrono::steady_clock::now();
+  if (stopping_) client.end_stream();
   if (client.resp.more && count_in(stage::streaming) >= max_streams)
     client.resp = error_response(503, "too many open event streams (limit " +
                                           std::to_string(max_streams) + "); try again later");
