@@ -788,7 +788,7 @@ TEST_CASE("a process that has lost its name forwards no calls by its outdated ri
     return lifering::monitor(all.b.cluster).connectivity() == lifering::connectivity::rejected;
   }));
   const reply got = all.b.call("Write", key);
-  CHECK_THAT(got.status.error_message(), ContainsSubstring("rejected by the cluster"));
+  CHECK_THAT(got.status.error_message(), ContainsSubstring("the key has no owner"));
   CHECK(got.is_marked_not_executed);
 }
 
@@ -878,6 +878,24 @@ TEST_CASE("a stream ends with UNAVAILABLE when its key moves, and other streams 
   CHECK(eventually([&] { return all.b.app.canceled == 2; }));
   CHECK(staying.exchange("still there").text() == "still there");
   CHECK(chat(all.a, moving_key).owner == "c");
+}
+
+TEST_CASE("a stream that begins during a move continues when the move has settled") {
+  three_members all({.router = {.service = GENERATE("", "grpc")}});
+  const std::string key = all.key_of({"b", "c"});
+  std::atomic<bool> has_settled = false;
+  const auto listener = all.c.cluster.on_event([&](const lifering::ring_event& change) {
+    // The lowest bit of a token says that it has settled.
+    if (change.moved == 0 && all.c.cluster.owned_since(key).value_or(0) % 2 == 1)
+      has_settled = true;
+  });
+  all.b.cluster.drain();
+  all.b.cluster.await_agreement(patience).or_throw();
+  const chat relayed(all.a, key), local(all.c, key);
+  CHECK(eventually([&] { return has_settled.load(); }));
+  listener.remove();
+  CHECK(relayed.exchange("still there").text() == "still there");
+  CHECK(local.exchange("still there").text() == "still there");
 }
 
 TEST_CASE("a stream ends with UNAVAILABLE when the member that relays it has left") {

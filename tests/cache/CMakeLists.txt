@@ -31,7 +31,8 @@ endif()
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory delayed_flush exit_codes greedy_client protocol
-    rolling_restart service_manager split_input statistics text_replies unreachable_owner values_are_never_commands web_requests)
+    rolling_restart service_manager split_input statistics stop_with_requests text_replies
+    unreachable_owner values_are_never_commands web_requests)
   if(LIFERING_SANITIZE)  # Each join would take many seconds with the default number of shards.
     set(fewer_shards ENVIRONMENT LIFERING_SEGMENT_BITS=10)
   else()

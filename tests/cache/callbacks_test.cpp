@@ -8,7 +8,9 @@
 #include <lifering/cache.hpp>
 #include <lifering/testing.hpp>
 #include <new>
+#include <thread>
 
+#include "caching_member.hpp"
 #include "support/allocations.hpp"
 #include "support/catch.hpp"
 
@@ -150,6 +152,51 @@ TEST_CASE("blocked loaders delay no other callback, even while the cache is bein
   auto destroyed = std::async(std::launch::async, [&] { a.values.reset(); });
   CHECK(slow.future.get().error() == errc::stopped);
   a.release();
+}
+
+TEST_CASE("every call completes once, at whatever moment its member stops and is destroyed") {
+  const int round = GENERATE(range(0, 18));
+  std::array<std::atomic<int>, 240> completions{};
+  std::atomic<int> loads = 0;
+  testing::network network;
+  std::array<std::optional<caching_member>, 2> members;
+  for (std::size_t i = 0; i < members.size(); ++i) {
+    options settings = network.options(std::to_string(i));
+    settings.placement.segment_bits = 8;  // The sanitizers make the moves of many shards slow.
+    members[i].emplace(settings, loads);
+    // In odd rounds, the calls find the second member joining.
+    if (i == 0 || round % 2 == 0) members[i]->node->wait_balanced(1min).or_throw();
+  }
+  for (std::size_t i = 0; i < completions.size(); ++i) {
+    cache& values = *members[i % 2]->values;
+    const std::string key = std::to_string(i % 23);
+    const auto done = [&completions, i](const auto&) { ++completions[i]; };
+    switch (i % 7) {
+      case 0:
+        values.set(key, "value", done);
+        break;
+      case 1:
+        values.remove(key, done);
+        break;
+      case 2:
+        values.get_many({key, "broken", "absent"}, done);
+        break;
+      case 3:
+        values.get(key, done).cancel();
+        break;
+      case 4:
+        i < 20 ? values.clear(done) : members[i % 2]->node->wait_balanced(1min, done);
+        break;
+      default:
+        values.get(key, done);
+    }
+  }
+  std::this_thread::sleep_for(round * round * 20us);
+  if (round % 3 == 1) members[0]->member.stop();
+  if (round % 3 == 2) members[0]->member.begin_leave();
+  for (auto& each : members)
+    each.reset();
+  CHECK(std::ranges::count(completions, 1) == std::ssize(completions));
 }
 
 TEST_CASE("a callback may destroy its cache") {

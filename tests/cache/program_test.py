@@ -914,6 +914,36 @@ def rolling_restart():
             assert counting.result() > 0
 
 
+def stop_with_requests():
+    """Members exit normally while clients connect, send half a command, wait for a peer or for memory, or don't read."""
+    big = b"set big 0 0 %d\r\n" % MIB + b"x" * MIB + b"\r\n"
+    keys = " ".join(f"k{n}" for n in range(200)).encode()
+    inputs = [b"", b"get k", big[:MIB // 2], big + b"get big\r\n" * 8, b"get %s\r\n" % keys, b"stats\r\n", b"flush_all 1\r\n",
+              b"".join(b"set %s 0 0 1\r\nx\r\n" % key for key in keys.split()), binary(0, b"big"), binary(0, b"big")[:10]]
+
+    def client(sent, stopped, rounds):
+        while not stopped.is_set():
+            with contextlib.suppress(OSError), socket.create_connection(client_address(1), 1) as connection:
+                connection.sendall(sent)
+                rounds.append(sent)
+                time.sleep(random.random() / 10)
+            time.sleep(0.005)
+
+    with Members("--memory", "64", count=1) as members, ThreadPoolExecutor(len(inputs)) as pool:
+        for _ in range(4):
+            members.start(1)
+            stopped, rounds = threading.Event(), []
+            clients = [pool.submit(client, sent, stopped, rounds) for sent in inputs]
+            try:
+                eventually(lambda: len(set(rounds)) == len(inputs))
+                members[1].send_signal(signal.SIGTERM)
+                expect(members[1].wait(PATIENCE), 0)
+            finally:
+                stopped.set()
+            for each in clients:
+                each.result()
+
+
 def crash_and_freeze():
     """With two replicas, neither a crash nor a freeze loses an entry or restores a replaced value."""
     with Members("--replicas", "2") as members:

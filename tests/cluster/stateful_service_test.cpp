@@ -1,4 +1,6 @@
 // What a service needs to route requests and to keep state, with the real driver.
+#include <lifering/cluster/routing.hpp>
+
 #include "facade_support.hpp"
 #include "support/catch.hpp"
 
@@ -18,6 +20,44 @@ std::string key_of(const lifering::cluster& in, std::string_view owner) {
     if (in.ring().owns(owner, std::to_string(key))) return std::to_string(key);
 }
 
+/// Applications can't tell this, because they must treat tokens as opaque.
+bool is_settled(std::optional<std::uint64_t> token) {
+  return token.value_or(0) % 2 == 1;
+}
+
+/// Records the token that a ring listener sees for each of some keys.
+class token_recorder {
+ public:
+  token_recorder(lifering::cluster& member, const std::string& service)
+      : listener_(
+            lifering::routing(member, service).on_change([=, this, &member](const auto& change) {
+              const std::lock_guard lock(mutex_);
+              if (change.before.version() == change.version && change.moved == 0) ++token_events_;
+              for (int key = 0; key < 100; ++key)
+                tokens_[std::to_string(key)] = member.owned_since(service, std::to_string(key));
+            })) {}
+  ~token_recorder() { listener_.remove(); }
+
+  std::optional<std::uint64_t> token(const std::string& key) {
+    const std::lock_guard lock(mutex_);
+    return tokens_[key];
+  }
+  /// Waits until the listener has seen a settled token that differs from `earlier`.
+  std::optional<std::uint64_t> await_settled(const std::string& key,
+                                             std::optional<std::uint64_t> earlier = {}) {
+    std::optional<std::uint64_t> seen;
+    REQUIRE(eventually([&] { return (seen = token(key)) != earlier && is_settled(seen); }));
+    return seen;
+  }
+  int token_events() const { return token_events_; }
+
+ private:
+  std::mutex mutex_;
+  std::map<std::string, std::optional<std::uint64_t>> tokens_;
+  std::atomic<int> token_events_ = 0;
+  const lifering::listener listener_;
+};
+
 TEST_CASE("owned_since() changes only for a key that has moved, even while a listener blocks") {
   const std::string service = GENERATE("", "api");
   lifering::cluster a(with_service("a")), b(with_service("b"));
@@ -27,8 +67,8 @@ TEST_CASE("owned_since() changes only for a key that has moved, even while a lis
   b.start().join(seeds_of(a.start())).or_throw();
   REQUIRE(eventually([&] { return a.ring().size() == 2 && a.ring(service).size() == 2; }));
   const std::string staying = key_of(a, "a"), moving = key_of(a, "b");
+  REQUIRE(eventually([&] { return is_settled(a.owned_since(service, staying)); }));
   const auto stable = a.owned_since(service, staying);
-  REQUIRE(stable);
 
   std::optional<std::uint64_t> earlier;
   for (int round = 0; round < 2; ++round) {
@@ -57,6 +97,45 @@ TEST_CASE("owned_since() has changed when a paused member hears that it was decl
   REQUIRE(b.events.has(lifering::event_kind::declared_failed, "b"));
   CHECK(b.member.owned_since(key) != token);
   CHECK(b.member.owned_since("api", key) != service_token);
+}
+
+TEST_CASE("a ring listener runs when a move has settled, and after a pause that changes no ring") {
+  const std::string service = GENERATE("", "api");
+  lifering::cluster a(with_service("a"));
+  freezable_member b(with_service("b"), a.start());
+  REQUIRE(eventually([&] { return a.ring().size() == 2; }));
+  const std::string key = key_of(a, "b");
+  b.member.drain();
+  token_recorder seen(b.member, service);
+  b.member.serve();
+  const auto token = seen.await_settled(key);
+  REQUIRE(eventually([&] { return seen.token_events() > 0 && !a.owns(key); }));
+
+  b.freeze();
+  REQUIRE(eventually([&] { return a.owns(key); }));
+  b.thaw();
+  seen.await_settled(key, token);
+}
+
+TEST_CASE("a process that loses its name has empty rings until it gets the name back") {
+  lifering::cluster a(with_service("a"));
+  freezable_member old(with_service("b"), a.start());
+  REQUIRE(eventually([&] { return a.ring().size() == 2 && old.member.ring().size() == 2; }));
+  const bool is_kept = GENERATE(true, false);
+  if (is_kept) old.member.ring("api");
+  old.freeze();
+  REQUIRE(eventually([&] { return a.ring().size() == 1; }));
+  lifering::cluster replacement(with_service("b"));
+  replacement.start().join(seeds_of(a), patience).or_throw();
+  old.thaw();
+  REQUIRE(eventually([&] {
+    return !old.member.owner("key") && !lifering::routing(old.member, "api").owner("key");
+  }));
+  CHECK(old.member.ring("api").empty());
+  replacement.leave().or_throw();
+  replacement.stop();
+  CHECK(eventually(
+      [&] { return old.member.ring().size() == 2 && old.member.ring("api").size() == 2; }));
 }
 
 TEST_CASE("a wildcard in a service address stands for the member's IP address") {

@@ -13,6 +13,7 @@ lifering_test(control
   LINKS lifering_agents
   LABELS process long
   WAITS)
+lifering_test(control_stop SOURCES shutdown_test.cpp LAYERS base LINKS lifering::control WAITS)
 
 if(TARGET lifering::ownership)
   lifering_test(control_holders SOURCES holders_test.cpp

@@ -109,7 +109,6 @@ TEST_CASE(
       {"other_program there", [](process_evidence& c) { c.inspected.tcp = errc::not_a_member; }},
       {"wrong_key unknown", [](process_evidence& c) { c.inspected.tcp = errc::wrong_key, c.is_joined = false; }},
       {"wrong_address there", [](process_evidence& c) { c.responds_as_advertised = false; }},
-      {"name_in_use here", [](process_evidence& c) { c.self.name = c.inspected.name, c.incumbent = c.address; }},
       {"name_in_use there", [](process_evidence& c) { c.inspected.epoch = 9, c.inspected.advertised.port = 9; }},
       {"", [](process_evidence& c) { c.inspected.epoch = 9; }},
       {"host_gone there", [](process_evidence& c) { unresponsive(c); }},

@@ -94,11 +94,11 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
       {[](evidence& e) { e.results.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.report("a", "#?!", "outdated"); }, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.results.conditions["b"] = {.component_reports = "x", .has_warning = true}; },
-       "A component reports a warning.", R"(Warning (5 members present): "b" reports x.)"},
+       "A member reports a warning.", R"(Warning (5 members present): "b" reports x.)"},
       {[](evidence& e) {
          for (const char* name : {"b", "c", "d", "e"}) e.results.conditions[name] = {.component_reports = "x", .has_warning = true};
          e.results.conditions["e"].component_reports += ", y";
-       }, "A component reports a warning.", R"(Warning (5 members present): "e" reports x, y; "b" reports x.)"},
+       }, "A member reports a warning.", R"(Warning (5 members present): "e" reports x, y; "b" reports x.)"},
       {[](evidence& e) { e.report("b", "#", ""); },
        R"("b" is out of file descriptors (increase the limit or restart it).)",
        unhealthy + R"("b" is out of file descriptors (increase the limit or restart it).)", "b exhausted "},

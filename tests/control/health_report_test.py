@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import resource
+import signal
 import socket
 import struct
 import subprocess
@@ -135,6 +136,34 @@ class Health(Case):
         finally:
             resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE, usual)
         self.check_health(a)
+
+    def test_a_waiting_duplicate_is_a_warning_and_blames_no_peer(self):
+        a, b, c = self.trio()
+        duplicate = Agent(self, "duplicate", "--name", "b", seed=a)
+        for member in a, b:
+            eventually(lambda: re.match(f"Warning .*duplicate at {duplicate.address}", member.get("/status")["summary"]))
+        self.assertRegex(duplicate.get("/status")["summary"], f"present\\): this member is waiting for its name.* at {b.address}")
+        self.assertEqual([(each["cause"], each["side"]) for each in duplicate.why(c.address)["findings"]], [("name_in_use", "here")])
+        duplicate.process.kill()
+        eventually(lambda: a.get("/status")["summary"].startswith("Healthy"))
+
+    def test_a_replaced_process_reports_only_that_it_waits(self):
+        a, b, c = self.trio("--tolerated-outage", "1000")
+        freeze(b.process)
+        try:
+            eventually(lambda: '"b" has failed' in a.get("/status")["summary"])
+            replacement = Agent(self, "replacement", "--name", "b", seed=a)
+            eventually(lambda: "all 3 members" in a.get("/status")["summary"])
+        finally:
+            b.process.send_signal(signal.SIGCONT)
+        eventually(lambda: b.get("/status")["summary"].endswith(f"in use by the process at {replacement.address}."))
+        self.assertEqual([each["cause"] for each in b.why("c")["findings"]], ["name_in_use"])
+
+    def test_an_agent_whose_seed_refuses_connections_owns_no_keys_for_ten_seconds(self):
+        began = time.time()
+        a = Agent(self, "a", "--join", f"{HOST}:1")
+        ring = eventually(lambda: [line for line in a.printed() if line.get("event") == "ring"])[0]
+        self.assertGreater(ring["t"] - began, 10)
 
     def test_a_failed_member_makes_the_cluster_unhealthy_until_force_leave(self):
         a, b, c = self.trio()

@@ -15,8 +15,8 @@ using namespace std::chrono_literals;
 
 constexpr std::uint64_t seed_count = 5;
 
-/// What the members use to detect stale copies. The first two are the controls.
-enum class detection { none, ring_only, owned_since };
+/// What the members use to detect stale copies. The first three are the controls.
+enum class detection { none, ring_only, never_settling, owned_since };
 
 class stateful_service final : public observer {
  public:
@@ -28,6 +28,20 @@ class stateful_service final : public observer {
   void write() {
     for_each_owner([&](member_id at, std::size_t key, std::uint64_t token) {
       processes_[at].copies[key] = {token, ++database_[key]};
+    });
+  }
+
+  /// The worst traffic for a move: every owner loads its keys, and a key is then written elsewhere
+  /// if any member's ring names another owner.
+  void serve_overlapping_requests() {
+    for_each_owner([&](member_id at, std::size_t key, std::uint64_t token) {
+      copy& kept = processes_[at].copies[key];
+      if (kept.token != token) kept = {token, database_[key]};
+      for (const auto& [id, other] : processes_) {
+        const ring_snapshot ring = other.ring->keep();
+        if (cluster_.at(id).published().is_ready() && !ring.owns(name_of(at), std::to_string(key)))
+          ++database_[key];
+      }
     });
   }
 
@@ -49,11 +63,12 @@ class stateful_service final : public observer {
   void on_stopped(member_id which) override { processes_.erase(which); }
   void on_published(member_id at) override {
     std::vector<ring_node> nodes;
-    for (const swim::record_ptr& each : *cluster_.at(at).published().members)
+    for (const swim::record_ptr& each : *cluster_.at(at).published().ring_members)
       if (share_of(*each) != 0) nodes.push_back(ring_node_of(*each));
     process& own = processes_[at];
     own.ring = own.ring->successor(std::move(nodes), 0);
-    own.keys = {own.keys, own.ring, cluster_.at(at).options().name};
+    own.keys = {own.keys, own.ring, cluster_.at(at).options().name,
+                cluster_.at(at).published().revision};
   }
 
  private:
@@ -75,9 +90,10 @@ class stateful_service final : public observer {
       for (member_id i = 0; i < cluster_.size(); ++i) {
         const auto at = static_cast<member_id>(1 + (key + i) % cluster_.size());
         if (!cluster_.running(at) || cluster_.hosts.paused(at)) continue;
-        const auto interruptions =
-            detection_ == detection::owned_since ? cluster_.at(at).lifecycle().interruptions() : 0;
-        if (const auto token = processes_[at].keys.since(std::to_string(key), interruptions))
+        cluster_detail::token_state tokens = cluster_.at(at).published().tokens;
+        if (detection_ < detection::owned_since) tokens.settled = 0;
+        if (detection_ < detection::never_settling) tokens.interrupted = 0;
+        if (const auto token = processes_[at].keys.since(std::to_string(key), tokens))
           visit(at, key, detection_ == detection::none ? 0 : *token);
       }
     }
@@ -115,6 +131,29 @@ TEST_CASE("a key that moves away and returns is reloaded") {
                              "nodes 3 formed\nat 1s crash 3\nat 10s restart 3\nat 30s crash 3",
                              "nodes 3 formed\nat 10s drain 2\nat 30s uncordon 2"),
                     detection::none);
+}
+
+TEST_CASE("state that is loaded during a move is reloaded when the move has settled") {
+  const std::string steps =
+      GENERATE("start 6", "leave 2", "drain 2", "crash 2", "weight 2 3",
+               "leave 2\nat 12s restart 2\nat 13s leave 3\nat 15s restart 3", "pause 2 for 6s");
+  const scenario parsed = parse_scenario(
+      "nodes 6\nabsent 6\nlatency 10ms..40ms\nat 10s " + steps + "\nuntil 25s", "test");
+  const auto stale_keys = [&](detection used) {
+    std::size_t stale = 0;
+    for (std::uint64_t seed = 1; seed <= seed_count; ++seed) {
+      simulation simulated(parsed, seed);
+      stateful_service service(simulated.of(), used);
+      for (duration time = 9s; time < 25s; time += 10ms)
+        simulated.of().world.at(world_begin + time, [&] { service.serve_overlapping_requests(); });
+      REQUIRE(simulated.run().passed());
+      stale += service.read().stale;
+    }
+    return stale;
+  };
+  INFO(steps);
+  CHECK(stale_keys(detection::owned_since) == 0);
+  CHECK(stale_keys(detection::never_settling) > 0);
 }
 
 TEST_CASE("a member that never saw its keys move reloads them after a pause or a partition") {

@@ -260,7 +260,7 @@ TEST_CASE("if no thread can be started, a ring is built on the protocol's thread
 
 TEST_CASE(
     "the first change after a quiet period is published immediately, and later ones coalesce for "
-    "0.3 s",
+    "20 ms",
     "[publisher]") {
   publisher_fixture test(placement_options::classic());
   const auto begin = test.now;
@@ -268,23 +268,23 @@ TEST_CASE(
   CHECK(test.published->ring().size() == 1);
   test.now = begin + 1ms;
   test.published->submit(test.joining({"b"}));
-  test.now = begin + 200ms;
+  test.now = begin + 10ms;
   test.published->submit(test.joining({"c", "d"}));
-  test.at(begin + 299ms);
+  test.at(begin + 19ms);
   CHECK(test.published->ring().size() == 1);
   CHECK(test.published->members().size() == 1);
-  test.at(begin + 300ms);
+  test.at(begin + 20ms);
   CHECK(test.published->ring().size() == 4);
   CHECK(test.published->members().size() == 4);
   CHECK(test.published->ring().version() == 2);
   // The next one follows that ring, not the first.
-  test.now = begin + 599ms;
+  test.now = begin + 39ms;
   test.published->submit(test.joining({"e"}));
   CHECK(test.published->ring().size() == 4);
-  test.at(begin + 600ms);
+  test.at(begin + 40ms);
   CHECK(test.published->ring().size() == 5);
   // After a quiet period, a change is published immediately again.
-  test.now = begin + 900ms;
+  test.now = begin + 60ms;
   test.published->submit(test.joining({"f"}));
   CHECK(test.published->ring().size() == 6);
   CHECK(test.published->count().coalesced == 3);
@@ -295,12 +295,13 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "under constant changes, the next ring waits for ten times the last build time, limited to 0.3 "
+    "under constant changes, the next ring waits for ten times the last build time, limited to 20 "
+    "ms "
     "to 3 s",
     "[publisher]") {
   const auto [build, patience] =
       GENERATE(table<std::chrono::milliseconds, std::chrono::milliseconds>(
-          {{1ms, 300ms}, {30ms, 300ms}, {50ms, 500ms}, {300ms, 3000ms}, {10s, 3000ms}}));
+          {{1ms, 20ms}, {30ms, 300ms}, {50ms, 500ms}, {300ms, 3000ms}, {10s, 3000ms}}));
   const bool pauses = GENERATE(true, false);
   auto placement = placement_options::slots();
   placement.segment_bits = 20;
@@ -317,7 +318,7 @@ TEST_CASE(
     test.published->submit(test.joining({"c" + std::to_string(i)}));
     test.published->expect_join();  // A join that begins then changes nothing.
   }
-  const auto expected = std::clamp(last + 100ms, built + 300ms, built + patience);
+  const auto expected = std::clamp(last + 100ms, built + 20ms, built + patience);
   // The publisher may be woken too early, and then requests another wake-up.
   for (auto moment = last; moment < expected; moment += 1ms)
     test.at(moment);
@@ -349,7 +350,7 @@ TEST_CASE(
   test.published->submit(test.joining({"b"}));
   test.published->submit(suspicion_of_a());
   CHECK(test.published->members().size() == 1);
-  test.at(test.now + 300ms);
+  test.at(test.now + 20ms);
   test.run();
   CHECK(test.delivered == std::vector<std::string>{"joined a", "ring of 1", "suspected a",
                                                    "joined b", "suspected a", "ring of 2"});
@@ -374,20 +375,20 @@ TEST_CASE(
   test.published->submit(std::move(own));
   CHECK(test.published->ring().size() == 4);
   // The wake-up that the publisher has requested finds nothing to do.
-  test.at(test.now + 300ms);
+  test.at(test.now + 20ms);
   CHECK(test.published->ring().version() == 3);
 }
 
 TEST_CASE(
     "members discovered during a join enter the ring together when the join completes, or after "
-    "0.3 s",
+    "20 ms",
     "[publisher]") {
   const bool completes = GENERATE(true, false);
   publisher_fixture test(placement_options::classic());
   const auto begin = test.now;
   test.published->expect_join();
   test.published->submit(test.joining({"a"}));
-  test.now = begin + 100ms;
+  test.now = begin + 10ms;
   test.published->submit(test.joining({"b"}));
   test.published->expect_join();  // A second join doesn't delay the waiting changes.
   CHECK(test.published->ring().size() == 0);
@@ -397,9 +398,9 @@ TEST_CASE(
     test.published->submit(std::move(next));
     CHECK(test.published->ring().size() == 3);
   } else {
-    test.at(begin + 299ms);
+    test.at(begin + 19ms);
     CHECK(test.published->ring().size() == 0);
-    test.at(begin + 300ms);
+    test.at(begin + 20ms);
     CHECK(test.published->ring().size() == 2);
   }
   CHECK(test.published->ring().version() == 1);

@@ -58,7 +58,7 @@ disagreement::ring_pointer disagreement::ring_of(member_id at) {
   const std::uint64_t set = cluster_.at(at).published().ring;
   if (const auto found = known_.find(set); found != known_.end()) return found->second;
   std::vector<ring_node> nodes;
-  for (const swim::record_ptr& each : *cluster_.at(at).published().members)
+  for (const swim::record_ptr& each : *cluster_.at(at).published().ring_members)
     if (share_of(*each) != 0) nodes.push_back(ring_node_of(*each));
   hash_ring ring(placement());
   ring.assign(std::move(nodes));

@@ -229,6 +229,28 @@ TEST_CASE("a replacement that loses its name to its predecessor violates Safe jo
                  });
 }
 
+TEST_CASE("a token that settles immediately or late violates Settled moves", "[guarantees]") {
+  const std::string change = GENERATE("drain 2", "leave 2", "crash 2", "start 6", "weight 2 3");
+  const std::string text = "nodes 6\nabsent 6\nlatency 5ms..20ms\nat 10s " + change + "\nuntil 20s";
+  // Replaces the settling rule on all members.
+  struct fixed_tokens final : observer {
+    void on_published(member_id at) override {
+      if (all->world.now() < world_begin + 10s) return;
+      const_cast<published_view&>(all->at(at).published()).tokens.settled = UINT64_MAX;
+      all->notify(&observer::on_tokens_changed, at);
+    }
+    sim::cluster* all = nullptr;
+  } settles_immediately;
+  check_detected(text, "Settled moves: its tokens have settled, but", [&](sim::cluster& all) {
+    settles_immediately.all = &all;
+    all.watch(settles_immediately);
+  });
+  check_detected(text, "Settled moves: its tokens have not settled", [](sim::cluster& all) {
+    for (member_id which = 1; which <= all.size(); ++which)
+      all.initial(which).protocol.probe_interval = 700ms;
+  });
+}
+
 TEST_CASE("guarantees.md states the same deadlines that the checkers enforce", "[guarantees]") {
   std::ostringstream file;
   file << std::ifstream(SIM_DIRECTORY "/../../examples/guide/guarantees.md").rdbuf();
@@ -252,6 +274,9 @@ TEST_CASE("guarantees.md states the same deadlines that the checkers enforce", "
   check_states(guarantee::convergence,
                {text(guaranteed::convergence), text(guaranteed::damping) + " longer",
                 text(guaranteed::damping_yields)});
+  std::ostringstream settling;
+  settling << std::chrono::duration<double>(guaranteed::settling).count() << " s";
+  check_states(guarantee::settled_moves, {settling.str()});
   check_states(guarantee::no_collateral_failures, {});
   check_states(guarantee::no_takeover, {text(guaranteed::unready_when_isolated)});
   check_states(guarantee::safe_joins,
