@@ -40,6 +40,7 @@ if(TARGET lifering::tenants AND TARGET lifering::postgres)
 endif()
 
 if(TARGET lifering::lifering)
+  lifering_program(bench_agreement SOURCES bench_agreement.cpp)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp LINKS lifering_usage)
 endif()
 if(TARGET lifering::cache)

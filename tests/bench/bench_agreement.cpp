@@ -1,7 +1,7 @@
 // Measures for how long the members' rings differ after a change, and after two changes that are
 // 50 ms apart. All members run in this process, on loopback, with the default options.
 //
-//     bench_agreement MEMBERS [GOSSIP_PEERS]
+//     bench_agreement MEMBERS
 #include <algorithm>
 #include <deque>
 #include <iostream>
@@ -34,7 +34,6 @@ int main(int argc, char** argv) {
   const std::size_t size = argc > 1 ? std::stoul(argv[1]) : 10;
   lifering::options options{
       .cluster = "bench", .bind = "127.0.0.1:0", .level = lifering::log_level::error};
-  if (argc > 2) options.protocol.gossip_peers = static_cast<unsigned>(std::stoul(argv[2]));
   members all;
   while (all.size() < size) {
     options.name = "member-" + std::to_string(all.size());

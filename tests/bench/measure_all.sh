@@ -7,7 +7,7 @@
 # The tree needs these programs:
 #
 #   cmake --preset release -D LIFERING_BUILD_BENCHMARKS=ON -D LIFERING_BUILD_TESTS=ON
-#   cmake --build --preset release --target bench_cluster bench_ring lifering-agent lifering-cli measure_agents
+#   cmake --build --preset release --target bench_agreement bench_cluster bench_ring lifering-agent lifering-cli measure_agents
 #
 # Each table gets a file in the output directory. The measurements that mostly wait run concurrently, each in a
 # separate network namespace. Those that need the CPUs run alone.
@@ -16,7 +16,7 @@ set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 tree=$(realpath "${1:-$here/../../build/release}")
 out=$(realpath -m "${2:-$tree/measurements}")
-for program in bench_cluster bench_ring lifering-agent lifering measure_agents; do
+for program in bench_agreement bench_cluster bench_ring lifering-agent lifering measure_agents; do
   if [[ ! -x $tree/bin/$program ]]; then
     echo "no $tree/bin/$program; the head of $0 says how to build it" >&2
     exit 2
@@ -39,6 +39,7 @@ join_only() { isolated "$tree/bin/bench_cluster" -idle 0 -kills 0 "$@"; }
 echo "Measuring what needs the processors." >&2
 for members in 100 100 100 300 500 1000; do into many join_only -n $members -encryption 1; done
 into many join_only -n 1000 -encryption 0
+for members in 10 100; do into many isolated "$tree/bin/bench_agreement" $members; done
 into cluster compare --kills 10 --starve 90 --plot "$out/cluster.svg"
 into ring bash "$here/bench_ring.sh" "$tree"
 into balance bash "$here/ring_shares.sh" "$tree"

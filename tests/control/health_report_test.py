@@ -9,7 +9,6 @@ import os
 import pathlib
 import re
 import resource
-import signal
 import socket
 import struct
 import subprocess
@@ -149,13 +148,13 @@ class Health(Case):
 
     def test_a_replaced_process_reports_only_that_it_waits(self):
         a, b, c = self.trio("--tolerated-outage", "1000")
-        freeze(b.process)
+        freeze(b.process, True)
         try:
             eventually(lambda: '"b" has failed' in a.get("/status")["summary"])
             replacement = Agent(self, "replacement", "--name", "b", seed=a)
             eventually(lambda: "all 3 members" in a.get("/status")["summary"])
         finally:
-            b.process.send_signal(signal.SIGCONT)
+            freeze(b.process, False)
         eventually(lambda: b.get("/status")["summary"].endswith(f"in use by the process at {replacement.address}."))
         self.assertEqual([each["cause"] for each in b.why("c")["findings"]], ["name_in_use"])
 

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/integer_log.hpp"
+
 namespace lifering::swim {
 
 void disseminator::schedule_early_round() {
@@ -9,8 +11,8 @@ void disseminator::schedule_early_round() {
   // The updates stay queued until we have a peer.
   if (shared_.peer_count() == 0) return;
   if (next_early_round_ == base::never) {
-    next_early_round_ =
-        std::max(shared_.now() + batching_delay, last_early_round_ + early_round_gap);
+    next_early_round_ = std::max(shared_.now() + batching_delay,
+                                 last_early_round_ + early_round_scale() * early_round_gap);
   }
 }
 
@@ -19,7 +21,8 @@ void disseminator::advance() {
     next_early_round_ = base::never;
     last_early_round_ = shared_.now();
     const std::size_t before = never_sent();
-    if (before > 0) gossip_round();
+    // If nothing is new any more, a periodic round has just done its share.
+    gossip_round((early_round_scale() - (before == 0 ? 1 : 0)) * shared_.timing.gossip_peers);
     // If the round could send no new update, we start no further early round until something else
     // is queued. That happens, for example, with a suspicion of our only peer, which we gossip only
     // to third members.
@@ -29,7 +32,7 @@ void disseminator::advance() {
   if (next_round_ <= shared_.now()) {
     base::duration interval = shared_.gossip_interval();
     if (waiting()) {
-      gossip_round();
+      gossip_round(shared_.timing.gossip_peers);
       interval = shared_.paced(next_round_pause(interval));
     }
     next_round_ += interval;
@@ -37,9 +40,12 @@ void disseminator::advance() {
   }
 }
 
-void disseminator::gossip_round() {
-  const std::size_t wanted =
-      std::min<std::size_t>(shared_.timing.gossip_peers, shared_.peer_count());
+unsigned disseminator::early_round_scale() const noexcept {
+  return base::ceil_log10(shared_.peer_count() + 2);
+}
+
+void disseminator::gossip_round(std::size_t fanout) {
+  const std::size_t wanted = std::min(fanout, shared_.peer_count());
   if (wanted == 0) return;
   targets_.clear();
   updates_per_packet_ = 0;

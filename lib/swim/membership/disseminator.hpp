@@ -24,7 +24,13 @@ class disseminator {
   base::time_point next_deadline() const noexcept;
 
  private:
-  void gossip_round();
+  /// If every member passes an update on to k peers, about e^-k of the members miss it, and must
+  /// wait for a periodic round (Kermarrec, Massoulie and Ganesh, 2003). So an early round grows
+  /// with the logarithm of the cluster, as the number of retransmissions does. The gap between
+  /// early rounds grows by the same factor, which keeps the highest packet rate the same. Evidence:
+  /// the test "the rings of up to 100 members usually agree within 50 ms of a change".
+  unsigned early_round_scale() const noexcept;
+  void gossip_round(std::size_t fanout);
   /// Sends this member one datagram with queued updates and broadcasts.
   void send_to(member_index id);
 

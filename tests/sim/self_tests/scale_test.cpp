@@ -38,3 +38,18 @@ TEST_CASE(
   };
   CHECK(bytes_for_each_member(400) < 2 * bytes_for_each_member(50));
 }
+
+TEST_CASE("the rings of up to 100 members usually agree within 50 ms of a change", "[scale]") {
+  const member_id size = GENERATE(10U, 50U, 100U);
+  crowd in(size, 1);
+  int agreements = 0;
+  for (int round = 0; round < 40; ++round) {
+    in.run(1s);
+    for (const member_id which : {2U, 3U}) {
+      in.all.set_phase(which, round % 2 == 0 ? member_phase::draining : member_phase::serving);
+      in.run(50ms);
+    }
+    if (in.rings_agree()) ++agreements;
+  }
+  CHECK(agreements >= 30);
+}
