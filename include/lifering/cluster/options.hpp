@@ -56,7 +56,8 @@ struct protocol_options {
   std::chrono::milliseconds tolerated_outage{2000};
 
   /// While a member has updates to spread, it sends them to `gossip_peers` random peers (1 to 100)
-  /// in each `gossip_interval` (1 ms to 1 min).
+  /// in each `gossip_interval` (1 ms to 1 min). It sends a new update immediately, to
+  /// gossip_peers x ceil(log10(members + 1)) peers.
   std::chrono::milliseconds gossip_interval{200};
   unsigned gossip_peers = 3;
 

@@ -100,9 +100,10 @@ void lifecycle::serve_when_joined(swim::command_id call) {
 }
 
 void lifecycle::serve_unless_rejected(base::time_point now) {
-  if (serving_calls_.empty() || !joins_.empty() || protocol_->is_proposing() || incumbent_) return;
+  if (serving_calls_.empty() || !joins_.empty() || incumbent_) return;
   const bool is_foreign =
       last_join_->error == errc::wrong_cluster && connectivity_ != connectivity::joined;
+  if (!is_foreign && protocol_->is_proposing()) return;
   const std::error_code error = is_foreign ? last_join_->error : protocol_->rejection();
   if (!error) {
     role_.request(member_phase::serving);

@@ -71,7 +71,7 @@ void status_log::bootstrap_delayed(base::duration wait) const {
   log_(log_level::info,
        "Waiting up to " + std::to_string(wait / std::chrono::seconds(1)) +
            " s before bootstrapping a new cluster, because a running cluster may be briefly "
-           "unreachable. A member that is its own only seed does not wait.");
+           "unreachable.");
 }
 
 void status_log::damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const {

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <latch>
@@ -129,6 +130,8 @@ class agent {
   /// The warnings that applied to the previous ring, kept so that they aren't logged again. Only
   /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
+  /// The seeds belong to another cluster, so serving alone is not a successful start.
+  std::atomic<bool> has_foreign_seeds_ = false;
   output out_;
   /// Holds back all other events until the event `ready` has been printed.
   std::latch ready_printed_{1};
@@ -143,7 +146,8 @@ void agent::on_event(const lifering::event& event) {
   }
   // The first member of a cluster has no peer to join, and is ready once it has bootstrapped.
   if (const auto* current = std::get_if<lifering::readiness_event>(&event)) {
-    if (current->readiness && arguments_.joins() && cluster_.members().size() == 1)
+    if (current->readiness && arguments_.joins() && !has_foreign_seeds_ &&
+        cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
   ready_printed_.wait();
@@ -194,6 +198,7 @@ void agent::join() {
   if (!arguments_.joins()) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
   cluster_.join(arguments_.seeds, [this](const lifering::result<>& joined) {
+    has_foreign_seeds_ = joined.error() == lifering::errc::wrong_cluster;
     // A first member that waits for an operator or for more members would exceed the start timeout.
     const lifering::options& given = arguments_.options;
     const bool is_first_member =

@@ -31,6 +31,8 @@ std::string event_text(const json& event) {
   if (kind == "ring") {
     line << text("fingerprint") << ", " << decimal(100 * event.value("moved", 0.0), 1, "%")
          << " of the keys moved";
+    if (text("before") == text("fingerprint") && event.value("moved", 0.0) == 0)
+      line << " (state in memory may be reloaded)";
   } else if (const json member = event.value("member", json()); member.is_object()) {
     line << member.value("name", "") << " at " << member.value("address", "");
     if (event.value("restarted", false)) line << ", restarted";

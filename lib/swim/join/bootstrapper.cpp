@@ -92,6 +92,8 @@ conflict_result bootstrapper::on_exchange(const endpoint& address, const stream_
   const auto seed = std::ranges::find(seeds_, address, &seed_state::address);
   if (seed == seeds_.end()) return result;
   needs_evaluation_ = true;
+  seed->has_refused = (outcome.error == errc::unreachable && !outcome.met_ourselves) ||
+                      outcome.closed_without_response();
   seed->is_contested = result == conflict_result::undecided;
   if (result == conflict_result::won && !outcome.is_inconclusive())
     seed->cleared_at = outcome.met_ourselves ? base::never : outcome.opened;
@@ -149,8 +151,12 @@ bool bootstrapper::awaits_seed() const noexcept {
 }
 
 bool bootstrapper::awaits_first_contact() const noexcept {
-  return shared_.seniority.is_proposing() && shared_.peer_count() == 0 && !is_only_seed_ &&
-         has_seeds_ && shared_.now() < started_ + max_wait;
+  if (!shared_.seniority.is_proposing() || shared_.now() >= started_ + max_wait) return false;
+  if (shared_.peer_count() == 0) return has_seeds_ && !is_only_seed_;
+  return shared_.settings.bootstrap_expect == 0 &&
+         std::ranges::any_of(seeds_, [this](const seed_state& seed) {
+           return seed.has_refused && shared_.table.find_address(seed.address) == no_member;
+         });
 }
 
 bool bootstrapper::is_awaited(const seed_state& seed) const noexcept {
@@ -229,6 +235,7 @@ void bootstrapper::advance_proposal(bool is_joining) {
       awaited.empty() && unresolved_.empty() && !expects_join_ && !awaits_first_contact();
   if (is_complete || (is_overdue && !is_contested))
     return shared_.seniority.establish(shared_.now());
+  needs_evaluation_ = awaited.empty();  // Any new peer may be the seed that we are waiting for.
   const base::time_point next = shared_.now() + shared_.paced(shared_.probe_interval());
   next_request_ = is_request_due ? next : std::min(next_request_, next);
   if (!is_overdue) next_request_ = std::min(next_request_, deadline_);

@@ -62,9 +62,10 @@ class bootstrapper {
   /// Whether a seed may still tell us of a running cluster. A process that started without seeds is
   /// established immediately, so it waits up to `max_wait` for those that it is given later.
   bool awaits_seed() const noexcept;
-  /// Whether this process has met nobody, and must therefore wait until `max_wait` after its start.
-  /// A failed lookup or a refused connection does not show that no cluster is running.
-  /// Evidence: the scenario start-behind-brief-fault.
+  /// Whether a failed lookup or a refused connection may be hiding a running cluster, so that this
+  /// process must wait until `max_wait` after its start. Other newcomers may be behind the same
+  /// fault, so meeting them doesn't end the wait, unless there are `bootstrap_expect` of them.
+  /// Evidence: the scenarios start-behind-brief-fault and two-start-behind-brief-fault.
   bool awaits_first_contact() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
   bool has_serving_peer() const noexcept;
@@ -94,6 +95,7 @@ class bootstrapper {
     /// proposal. `never` (later than any proposal) if the address leads to this process.
     base::time_point cleared_at = base::time_point::min();
     bool is_contested = false;  ///< Our conflict with this seed is still undecided.
+    bool has_refused = false;   ///< Our last connection to it was refused, or had no route.
   };
 
   struct seed_rejection {
