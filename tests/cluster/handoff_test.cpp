@@ -36,6 +36,7 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
   int returns = 0;
   for (const auto& each : seen.all_of<ring_event>()) {
     CHECK(each.before.version() == version);
+    if (each.version == version && each.moved == 0) continue;  // Only tokens have changed.
     CHECK(each.after.version() == ++version);
     CHECK(each.version == version);
     CHECK(each.members == each.after.size());
@@ -299,7 +300,7 @@ TEST_CASE("a peer's restart is reported by an event and by the ring diff, althou
   first.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
                            &lifering::member_event::restarted) == 1);
-  const auto change = seen.all_of<ring_event>().back();
+  const auto change = std::ranges::max(seen.all_of<ring_event>(), {}, &ring_event::version);
   const auto difference = diff(change.before, change.after);
   CHECK(difference.moved() == 0);
   REQUIRE(difference.restarted().size() == 1);

@@ -117,12 +117,15 @@ TEST_CASE("a member is not ready until a seed has responded", "[readiness]") {
   CHECK(members_when_ready.get_future().get() == 2);
 }
 
-TEST_CASE("the first member of a cluster is ready if its seeds' ports are closed", "[readiness]") {
+TEST_CASE("the first member of a cluster waits if its seeds' ports are closed",
+          "[readiness][long]") {
   auto options = member_options("a");
   options.seeds = {own_host() + ":1"};
   cluster member(options);
+  const auto began = std::chrono::steady_clock::now();
   CHECK(member.start().join().error() == lifering::errc::no_seed_responded);
-  CHECK(member.readiness());
+  CHECK(eventually([&] { return member.readiness().ready; }));
+  CHECK(std::chrono::steady_clock::now() - began >= 10s);
 }
 
 TEST_CASE("a member is not ready while its protocol's thread is stuck", "[readiness][long]") {

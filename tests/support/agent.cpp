@@ -7,6 +7,7 @@
 #include <optional>
 #include <set>
 #include <stdexcept>
+#include <utility>
 
 #include "support/own_host.hpp"
 #include "support/sanitized.hpp"
@@ -41,10 +42,21 @@ bool is_response(const std::string& line) {
   return !line.starts_with("{\"event\":");
 }
 
-bool is_event(const std::string& line, const std::string& kind, const std::string& member) {
-  if (is_response(line)) return false;
-  const json event = json::parse(line);
-  return event["event"].text() == kind && event["member"]["name"].text() == member;
+/// The member events after the first `since` lines. A peer may or may not see a new process while
+/// that is still `joining`, so the update with which it begins to serve is left out.
+std::vector<json> member_events(const std::vector<std::string>& lines, std::size_t since = 0) {
+  std::vector<json> events;
+  std::map<std::string, std::string> phases;
+  for (std::size_t i = 0; i < lines.size(); ++i) {
+    if (is_response(lines[i]) || lines[i].find("\"member\":") == std::string::npos) continue;
+    const json event = json::parse(lines[i]);
+    const std::string phase = event["member"]["phase"].text();
+    const bool begins_to_serve =
+        std::exchange(phases[event["member"]["name"].text()], phase) == "joining" &&
+        phase == "serving" && event["event"].text() == "updated" && !event.has("restarted");
+    if (i >= since && !begins_to_serve) events.push_back(event);
+  }
+  return events;
 }
 
 bool is_suspicion(const std::string& kind) {
@@ -59,7 +71,9 @@ std::string any_port() {
 
 agent::agent(const std::string& name, const words& seeds, const words& more,
              const std::string& bind, const words& runner)
-    : name_(name) {
+    : name_(name), serves_when_joined_(std::ranges::none_of(more, [](const std::string& word) {
+        return word == "--not-ready" || word.starts_with("--bootstrap-expect");
+      })) {
   const auto is_ready = [](const std::string& line) {
     return line.starts_with("{\"event\":\"ready\"");
   };
@@ -97,9 +111,17 @@ std::map<std::string, double> agent::epochs() {
 }
 
 json agent::wait_for_event(const std::string& kind, const std::string& member, std::size_t since) {
-  const auto line = process_->wait_for_line(
-      [&](const std::string& each) { return is_event(each, kind, member); }, agent_patience, since);
-  if (line) return json::parse(*line);
+  std::optional<json> found;
+  std::size_t searched = 0;
+  eventually([&] {
+    const auto lines = process_->lines();
+    if (std::exchange(searched, lines.size()) == lines.size()) return false;
+    for (const json& each : member_events(lines, since))
+      if (!found && each["event"].text() == kind && each["member"]["name"].text() == member)
+        found = each;
+    return found.has_value();
+  });
+  if (found) return *found;
   std::string events;
   for (const auto& each : process_->lines())
     events += "\n  " + each;
@@ -109,13 +131,8 @@ json agent::wait_for_event(const std::string& kind, const std::string& member, s
 
 agent::words agent::events_of(const std::string& member) {
   words kinds;
-  for (const auto& line : process_->lines()) {
-    if (is_response(line)) continue;
-    const json event = json::parse(line);
-    if (event.has("member") && event["member"]["name"].text() == member) {
-      kinds.push_back(event["event"].text());
-    }
-  }
+  for (const json& event : member_events(process_->lines()))
+    if (event["member"]["name"].text() == member) kinds.push_back(event["event"].text());
   return kinds;
 }
 
@@ -127,20 +144,23 @@ agent::words agent::changes_of(const std::string& member) {
 
 std::map<std::string, agent::words> agent::all_changes() {
   std::map<std::string, words> all;
-  for (const auto& line : process_->lines()) {
-    if (is_response(line)) continue;
-    const json event = json::parse(line);
-    if (!event.has("member") || is_suspicion(event["event"].text())) continue;
+  for (const json& event : member_events(process_->lines())) {
+    if (is_suspicion(event["event"].text())) continue;
     all[event["member"]["name"].text()].push_back(event["event"].text());
   }
   return all;
 }
 
 std::size_t agent::count_events(const std::string& kind, const std::string& member) {
-  std::size_t count = 0;
-  for (const auto& line : process_->lines())
-    count += is_event(line, kind, member) ? 1U : 0U;
-  return count;
+  return static_cast<std::size_t>(std::ranges::count(events_of(member), kind));
+}
+
+bool agent::is_about_to_serve() {
+  if (!serves_when_joined_) return false;
+  const json response = run_command("members");
+  for (const json& each : response["members"].items())
+    if (each["name"].text() == name_) return each["phase"].text() == "joining";
+  return false;
 }
 
 void agent::kill() {
@@ -169,6 +189,7 @@ agents form_cluster(std::size_t count, const agent::words& more) {
 
 void await_agreement(const agents& all, std::size_t count) {
   const auto agree = [&] {
+    if (std::ranges::any_of(all, &agent::is_about_to_serve)) return false;
     std::set<std::string> fingerprints;
     for (const auto& each : all)
       fingerprints.insert(each->fingerprint());

@@ -64,6 +64,9 @@ class agent {
   /// How many events of that kind about that member there were so far.
   std::size_t count_events(const std::string& kind, const std::string& member);
 
+  /// Whether the agent is still `joining`, although no argument keeps it in that phase.
+  bool is_about_to_serve();
+
   std::size_t line_count() { return process_->lines().size(); }
 
   /// Kills the agent with SIGKILL.
@@ -73,6 +76,7 @@ class agent {
 
  private:
   std::string name_;
+  bool serves_when_joined_;
   std::unique_ptr<process> process_;
   std::string address_;
 };
