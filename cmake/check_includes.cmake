@@ -37,6 +37,8 @@ set(rules
   "include/lifering/cluster/monitor.hpp  : std public"
   "include/lifering/cluster/keyring.hpp  : std impure value"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/state_map.hpp : std impure public"
+  "include/lifering/detail/state_table.hpp : std impure public"
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/cluster/routing.hpp  : std public"
   "include/lifering/ownership.hpp : std impure public"

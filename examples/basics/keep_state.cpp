@@ -1,70 +1,59 @@
-// Keeps the values of a member's keys in memory, and reloads a value when its key has been away.
+// Keeps the accounts of a member's users in memory, in front of a database that all members share.
 #include <chrono>
-#include <cstdint>
 #include <iostream>
 #include <lifering/cluster.hpp>
+#include <lifering/state_map.hpp>
 #include <lifering/testing.hpp>
 #include <map>
-#include <mutex>
+#include <stdexcept>
 #include <string>
 
-// Stands in for the database that all members share.
-class database {
- public:
-  std::string read(const std::string& key) {
-    std::cout << "(loading " << key << ")\n";
-    return rows_[key];
-  }
-  void write(const std::string& key, const std::string& value) { rows_[key] = value; }
+using namespace std::chrono_literals;
 
- private:
-  std::map<std::string, std::string> rows_;
+struct account {
+  long balance = 0;
+  long version = 0;
 };
 
-class write_through_map {
+// Stands in for your database.
+class database {
  public:
-  write_through_map(lifering::cluster& cluster, database& db) : cluster_(cluster), db_(db) {
-    listener_ = cluster.on_event([this](const lifering::ring_event&) { free_moved_keys(); });
-  }
-  ~write_through_map() { listener_.remove(); }
+  account load(const std::string& user) { return rows_[user]; }
 
-  std::string get(const std::string& key) {
-    const std::lock_guard lock(mutex_);
-    const auto since = cluster_.owned_since(key);  // Read this before you access the database.
-    const auto found = entries_.find(key);
-    if (found != entries_.end() && found->second.since == since) return found->second.value;
-    std::string value = db_.read(key);
-    if (since) entries_[key] = {*since, value};  // Only the owner keeps state.
-    return value;
-  }
-
-  void set(const std::string& key, const std::string& value) {
-    const std::lock_guard lock(mutex_);
-    const auto since = cluster_.owned_since(key);
-    entries_.erase(key);  // A write that throws may still have taken effect.
-    db_.write(key, value);
-    if (since) entries_[key] = {*since, value};
+  // UPDATE accounts SET balance = $2, version = $3 WHERE name = $1 AND version = $4
+  bool store_if_version(const std::string& user, const account& updated, long expected) {
+    if (rows_[user].version != expected) return false;
+    rows_[user] = updated;
+    return true;
   }
 
  private:
-  struct entry {
-    std::uint64_t since = 0;
-    std::string value;
-  };
+  std::map<std::string, account> rows_;
+};
 
-  // This only saves memory. get() is correct even if the listener runs late.
-  void free_moved_keys() {
-    const std::lock_guard lock(mutex_);
-    std::erase_if(entries_, [this](const auto& each) {
-      return each.second.since != cluster_.owned_since(each.first);
-    });
+struct bank {
+  lifering::cluster& cluster;
+  database& db;
+  lifering::state_map<account> accounts{cluster, {.expiry = 1min, .capacity = 100'000}};
+
+  long balance_of(const std::string& user) {
+    auto held = accounts.lock(user).or_throw();  // Waits only for this user's other requests.
+    if (!held.has_value()) held.emplace(db.load(user));  // First use, moved or expired.
+    const long balance = held->balance;
+    held.commit();  // Unlocks. Without this call, the account is discarded.
+    return balance;
   }
 
-  lifering::cluster& cluster_;
-  database& db_;
-  std::mutex mutex_;
-  std::map<std::string, entry> entries_;
-  lifering::listener listener_;
+  void deposit(const std::string& user, long amount) {
+    auto held = accounts.lock(user).or_throw();
+    for (int attempt = 0; attempt < 100; ++attempt) {
+      if (!held.has_value() || attempt > 0) held.emplace(db.load(user));
+      const long expected = held->version++;
+      held->balance += amount;
+      if (db.store_if_version(user, *held, expected)) return held.commit();
+    }
+    throw std::runtime_error("too many conflicting writes");
+  }
 };
 
 int main() {
@@ -72,26 +61,25 @@ int main() {
   lifering::cluster a(network.options("a"));
   lifering::cluster b(network.options("b"));
   database db;
-  write_through_map at_a(a, db);
-  write_through_map at_b(b, db);
-  a.start();
-  b.start();
+  bank at_a{a.start(), db};
+  bank at_b{b.start(), db};
   if (!lifering::testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }))
     return 1;
 
   const auto move_keys = [](lifering::cluster& from, lifering::cluster& to) {
     to.serve();
     from.drain();
-    from.await_agreement(std::chrono::minutes(1)).or_throw();
+    from.await_agreement(1min).or_throw();
   };
-  const auto read_at_a = [&] { std::cout << "a reads " + at_a.get("alice") + '\n'; };
 
   move_keys(b, a);
-  at_a.set("alice", "Paris");
-  read_at_a();
+  at_a.deposit("alice", 10);
   move_keys(a, b);
-  at_b.set("alice", "Rome");
+  at_b.deposit("alice", 10);
   move_keys(b, a);
-  read_at_a();
-  read_at_a();
+  std::cout << "after the key has returned: " << at_a.balance_of("alice") << '\n';
+
+  at_b.deposit("alice", 10);  // A late request reaches the former owner.
+  at_a.deposit("alice", 10);
+  std::cout << "after both members have written: " << at_a.balance_of("alice") << '\n';
 }

@@ -30,6 +30,7 @@
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/query.hpp>
+#include <boost/asio/steady_timer.hpp>
 #include <boost/asio/system_executor.hpp>
 #include <boost/asio/version.hpp>
 #if BOOST_ASIO_VERSION >= 101900
@@ -51,6 +52,7 @@
 #include <asio/executor_work_guard.hpp>
 #include <asio/post.hpp>
 #include <asio/query.hpp>
+#include <asio/steady_timer.hpp>
 #include <asio/system_executor.hpp>
 #include <asio/version.hpp>
 #if ASIO_VERSION >= 101900
@@ -72,6 +74,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/state_map.hpp>
 #include <lifering/tenants.hpp>
 #include <list>
 #include <memory>
@@ -107,6 +110,7 @@ struct posted_handler {
 
   Handler handler;
   Result outcome;
+  std::shared_ptr<void> timer;
 };
 
 /// The handlers that wait for lifering on behalf of one execution context.
@@ -155,12 +159,14 @@ LIFERING_ASIO::execution_context& context_of(const Executor& executor) {
 template <class Handler, class Result>
 class posting_callback {
  public:
-  explicit posting_callback(Handler handler) {
+  /// `timer` is destroyed together with the handler, and thus never after the context.
+  explicit posting_callback(Handler handler, std::shared_ptr<void> timer = {}) {
     // Since Boost 1.90, the default is an inline executor, to which nothing can be posted.
     const executor target =
         LIFERING_ASIO::get_associated_executor(handler, LIFERING_ASIO::system_executor());
     pending_ = LIFERING_ASIO::use_service<handler_service>(context_of(target)).pending;
-    pending_handlers::list added{std::make_shared<operation>(target, std::move(handler))};
+    pending_handlers::list added{
+        std::make_shared<operation>(target, std::move(handler), std::move(timer))};
     position_ = added.begin();
     const std::lock_guard lock(pending_->mutex);
     if (!pending_->is_shut_down) pending_->handlers.splice(pending_->handlers.end(), added);
@@ -176,10 +182,12 @@ class posting_callback {
   using executor = LIFERING_ASIO::associated_executor_t<Handler, LIFERING_ASIO::system_executor>;
 
   struct operation {
-    operation(const executor& target, Handler&& given) : work(target), handler(std::move(given)) {}
+    operation(const executor& target, Handler&& given, std::shared_ptr<void> its_timer)
+        : work(target), handler(std::move(given)), timer(std::move(its_timer)) {}
 
     LIFERING_ASIO::executor_work_guard<executor> work;
     Handler handler;
+    std::shared_ptr<void> timer;
   };
 
   /// Takes the handler from the context, and posts it if there is a response.
@@ -191,9 +199,10 @@ class posting_callback {
     if (pending->is_shut_down) return;
     taken.splice(taken.end(), pending->handlers, position_);
     if (response == nullptr) return;
-    auto& [work, handler] = *static_cast<operation*>(taken.front().get());
+    auto& [work, handler, timer] = *static_cast<operation*>(taken.front().get());
     LIFERING_ASIO::post(work.get_executor(),
-                        posted_handler<Handler, Result>{std::move(handler), std::move(*response)});
+                        posted_handler<Handler, Result>{std::move(handler), std::move(*response),
+                                                        std::move(timer)});
     taken.clear();  // The work guard refers to the context too.
   }
 
@@ -204,6 +213,25 @@ class posting_callback {
 /// Whether an operation can change anything, which decides how it may be canceled.
 enum class access { read, write };
 
+/// Returns the handle that the handler's cancellation slot will cancel, or null without a slot.
+/// Call this before starting the operation, after which another thread may be running the handler.
+template <class Pending, access Access, class Handler>
+std::shared_ptr<Pending> connect_cancellation([[maybe_unused]] Handler& handler) {
+  std::shared_ptr<Pending> to_cancel;
+#if defined(LIFERING_ASIO_HAS_CANCELLATION)
+  if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {
+    using LIFERING_ASIO::cancellation_type;
+    to_cancel = std::make_shared<Pending>();
+    slot.assign([to_cancel](cancellation_type requested) {
+      constexpr auto supported =
+          Access == access::read ? cancellation_type::all : cancellation_type::terminal;
+      if ((requested & supported) != cancellation_type::none) to_cancel->cancel();
+    });
+  }
+#endif
+  return to_cancel;
+}
+
 /// What asio::async_initiate() calls with the completion handler.
 template <class Result, access Access>
 struct initiation {
@@ -213,20 +241,7 @@ struct initiation {
 
   template <class Handler, class Begin>
   void operator()(Handler handler, Begin begin) const {
-    // Fill the cancellation slot before starting the operation. Once the operation has started,
-    // another thread may already be running the handler.
-    std::shared_ptr<pending_call> to_cancel;
-#if defined(LIFERING_ASIO_HAS_CANCELLATION)
-    if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {
-      using LIFERING_ASIO::cancellation_type;
-      to_cancel = std::make_shared<pending_call>();
-      slot.assign([to_cancel](cancellation_type requested) {
-        constexpr auto supported =
-            Access == access::read ? cancellation_type::all : cancellation_type::terminal;
-        if ((requested & supported) != cancellation_type::none) to_cancel->cancel();
-      });
-    }
-#endif
+    const auto to_cancel = connect_cancellation<pending_call, Access>(handler);
     posting_callback<Handler, Result> done(std::move(handler));
     pending_call call = begin_without_throwing(begin, done);
     if (to_cancel) *to_cancel = std::move(call);
@@ -247,6 +262,42 @@ struct initiation {
     }
 #endif
     return begin(std::move(done));
+  }
+};
+
+/// The handler's executor if a timer can run on it, and otherwise the system executor.
+template <class Handler>
+auto timer_executor(const Handler& handler) {
+  using namespace LIFERING_ASIO;
+  if constexpr (can_query<associated_executor_t<Handler, system_executor>,
+                          execution::context_t>::value) {
+    return get_associated_executor(handler, system_executor());
+  } else {
+    return system_executor();
+  }
+}
+
+/// Starts async_lock(). A state_map has no thread, so the timeout requires one of Asio's timers.
+struct lock_initiation {
+  using executor_type = LIFERING_ASIO::system_executor;
+  executor_type get_executor() const noexcept { return {}; }
+
+  template <class Handler, class T>
+  void operator()(Handler handler, state_map<T>* map, const std::string& key,
+                  std::chrono::milliseconds timeout) const {
+    auto executor = timer_executor(handler);
+    using timer_type =
+        typename LIFERING_ASIO::steady_timer::rebind_executor<decltype(executor)>::other;
+    // Only its destructor cancels the timer, so two threads never access it concurrently.
+    const auto timer = std::make_shared<std::optional<timer_type>>();
+    const auto to_cancel = connect_cancellation<pending_lock, access::read>(handler);
+    const pending_lock pending =
+        map->lock(key, posting_callback<Handler, result<state_lock<T>>>(std::move(handler), timer));
+    if (!pending) return;
+    if (to_cancel) *to_cancel = pending;
+    timer->emplace(executor, state_detail::bounded(timeout)).async_wait([pending](const auto&) {
+      pending.cancel(errc::timed_out);
+    });
   }
 };
 
@@ -278,6 +329,19 @@ template <class Result, class Begin, class Token = token_detail::default_token>
 auto async_call(Begin begin, Token&& token = {}) {
   return LIFERING_ASIO::async_initiate<Token, void(Result)>(
       token_detail::initiation<Result, token_detail::access::write>{}, token, std::move(begin));
+}
+
+/// Asynchronous state_map::lock(). Completes with `result<state_lock<T>>`.
+template <class T, class Token = token_detail::default_token>
+auto async_lock(state_map<T>& map, std::string_view key, std::chrono::milliseconds timeout,
+                Token&& token = {}) {
+  return LIFERING_ASIO::async_initiate<Token, void(result<state_lock<T>>)>(
+      token_detail::lock_initiation{}, token, &map, std::string(key), timeout);
+}
+template <class T,
+          token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_lock(state_map<T>& map, std::string_view key, Token&& token = {}) {
+  return async_lock(map, key, default_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous ownership::enter(). Completes with `result<entry>`.

@@ -50,6 +50,7 @@ struct balancer_options {
   /// The maximum number of members that one tenant's requests are spread over, at least 1. Increase
   /// it only if any of several members can serve a tenant's requests. A tenant is spread over just
   /// enough members that each member's part is below a third of a typical member's load.
+  /// lifering::state_map requires 1, because an owner doesn't notice other members' writes.
   std::uint32_t max_width = 1;
 
   /// A member offloads tenants when its load exceeds a typical member's by this fraction, 0.02 to

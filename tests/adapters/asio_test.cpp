@@ -216,7 +216,57 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
   CHECK(loop.stopped());
 }
 
+TEST_CASE("async_lock() waits until the key is free, the timeout passes or the map is destroyed",
+          "[async]") {
+  cluster member(member_options("a"));
+  std::optional<lifering::state_map<int>> map(member.start());
+  auto held = lifering::async_lock(*map, "key", asio::use_future).get().or_throw();
+  CHECK(lifering::async_lock(*map, "key", 1ms, asio::use_future).get().error() == errc::timed_out);
+
+  asio::io_context loop;
+  std::vector<std::error_code> errors;
+  auto record = asio::bind_executor(loop, [&](auto next) { errors.push_back(next.error()); });
+  lifering::async_lock(*map, "key", std::chrono::milliseconds::max(), record);
+  lifering::async_lock(*map, "key", 1ms, record);
+  while (errors.empty())
+    loop.run_one();
+  const bool is_destroyed = GENERATE(false, true);
+  const std::jthread other([&] { is_destroyed ? map.reset() : held.commit(); });
+  loop.run();  // A timer that was left behind would keep this from returning.
+  CHECK(errors ==
+        decltype(errors){errc::timed_out, is_destroyed ? errc::stopped : std::error_code()});
+}
+
+TEST_CASE("a key is unlocked if the io_context of its waiting requests is destroyed", "[async]") {
+  cluster member(member_options("a"));
+  lifering::state_map<int> map(member.start());
+  for (int round = 0; round < 200; ++round) {
+    auto held = map.lock("key", 0ms);
+    REQUIRE(held);
+    std::jthread unlocking;
+    asio::io_context loop;
+    for (int i = 0; i < 5; ++i)
+      lifering::async_lock(map, "key", asio::bind_executor(asio::make_strand(loop), [](auto) {}));
+    unlocking = std::jthread([&] { held->commit(); });
+    if (round % 2 == 0) loop.run_one();
+  }
+}
+
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
+TEST_CASE("a cancellation signal cancels async_lock()", "[async]") {
+  cluster member(member_options("a"));
+  lifering::state_map<int> map(member.start());
+  const auto held = map.lock("key");
+  asio::io_context loop;
+  asio::cancellation_signal signal;
+  std::error_code error;
+  auto record = asio::bind_executor(loop, [&](auto next) { error = next.error(); });
+  lifering::async_lock(map, "key", patience, asio::bind_cancellation_slot(signal.slot(), record));
+  signal.emit(asio::cancellation_type::total);
+  loop.run();
+  CHECK(error == errc::canceled);
+}
+
 TEST_CASE("any cancellation type cancels a read, but only terminal cancellation cancels a write",
           "[async]") {
   using asio::cancellation_type;
@@ -264,6 +314,26 @@ TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]")
 #endif
 
 #if defined(ASIO_HAS_CO_AWAIT) || defined(BOOST_ASIO_HAS_CO_AWAIT)
+TEST_CASE("coroutines on several threads hold a key's lock across co_await", "[async]") {
+  cluster member(member_options("a"));
+  lifering::state_map<int> map(member.start());
+  int row = 0;
+  asio::thread_pool pool(3);
+  const auto increment = [&]() -> asio::awaitable<void> {
+    for (int i = 0; i < 50; ++i) {
+      auto held = co_await lifering::async_lock(map, "key", patience, asio::use_awaitable);
+      const int before = held->has_value() ? held->value() : row;
+      co_await asio::post(pool, asio::use_awaitable);
+      row = held->emplace(before + 1);
+      held->commit();
+    }
+  };
+  for (int i = 0; i < 10; ++i)
+    asio::co_spawn(asio::make_strand(pool), increment(), asio::detached);
+  pool.join();
+  CHECK(row == 500);
+}
+
 TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
   asio::io_context context;
   cluster first(member_options("a"));

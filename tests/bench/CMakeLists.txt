@@ -21,6 +21,7 @@ endfunction()
 
 lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring testing cluster lifecycle net wire swim ring base)
+lifering_benchmark(bench_state_map testing cluster lifecycle net wire swim ring base)
 lifering_benchmark(bench_cache_group cache_shards ring wire swim base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim lifecycle wire swim ring base)
 lifering_benchmark(bench_crowd sim lifecycle wire swim ring base)

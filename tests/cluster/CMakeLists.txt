@@ -32,6 +32,8 @@ lifering_test(cluster_details
   LABELS unit long
   WAITS)
 
+lifering_test(state_map SOURCES state_map_test.cpp LINKS lifering::lifering WAITS)
+
 # Has a time limit, so it runs alone, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)
   lifering_test(cluster_many

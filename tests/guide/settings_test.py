@@ -13,6 +13,7 @@ GROUPS = {
     "ownership_options": [("ownership", "ownership_options")],
     "cache_node_options": [("cache/options", "cache_node_options")],
     "cache_options": [("cache/options", "cache_options")],
+    "state_map_options": [("state_map", "state_map_options")],
     "grpc_options": [("grpc/options", "grpc_options")],
     "balancer_options": [("balancer", "balancer_options")],
 }

@@ -1,0 +1,246 @@
+// Keeps an object in memory for each key that this member owns, in front of your own database.
+//
+//     lifering::state_map<cart> carts(cluster, {.expiry = 1min, .capacity = 100'000});
+//
+//     auto held = carts.lock(customer).or_throw();  // Waits only for this customer's requests.
+//     if (!held.has_value()) held.emplace(db.load(customer));  // First use, moved or expired.
+//     // Read *held, or write to the database and update *held.
+//     held.commit();  // Unlocks, and keeps the object. Call it after a read too.
+//
+// A lock that ends without commit() discards the object. A write that fails, or whose outcome is
+// unknown, therefore leaves nothing in memory, whether your code throws or returns early, and
+// whether it updates the object before or after the database.
+//
+// **A write that is computed from this state must be conditional**, for example on a version
+// column. The lock is local to this process, and two members can serve a key during a move or a
+// partition. On a conflict, load the object again and retry.
+//
+// An object is discarded when the key's cluster::owned_since() token changes. The expiry bounds the
+// staleness that the token can't detect. The map requires the balancer's default `max_width` of 1,
+// because the owner doesn't notice the writes of other members that share a key.
+//
+// For plain values that any member may read, use <lifering/cache.hpp> instead.
+#pragma once
+
+#include <chrono>
+#include <concepts>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <future>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/state_table.hpp>
+#include <lifering/error.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace lifering {
+
+/// The options of a state_map. They may differ between members.
+struct state_map_options {
+  /// How long an object is used, counted from the lock that found it absent. Neither reads nor
+  /// writes extend this time. At least 0, which keeps nothing. The clock's resolution is one kernel
+  /// tick, at most 10 ms.
+  std::chrono::milliseconds expiry{60'000};
+
+  /// The maximum number of objects, 1 to 100 million. A new key then evicts one that has not been
+  /// used recently. Locked keys are never evicted, even if they exceed the capacity. The map
+  /// allocates about 32 bytes per unit of capacity in advance. Limit the size of your keys and
+  /// objects yourself.
+  std::size_t capacity = 100'000;
+
+  /// The maximum number of requests that wait for one key. Further ones fail with errc::busy.
+  std::size_t max_waiters = 1024;
+
+  /// The service ring by which you route the keys, or empty for the cluster ring.
+  std::string service{};
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const {
+    const auto invalid = [](const std::string& name, auto value, const char* expected) {
+      return problem{errc::invalid_option, "invalid state_map_options::" + name + ' ' +
+                                               std::to_string(value) + ": expected " + expected};
+    };
+    if (expiry.count() < 0) return invalid("expiry", expiry.count(), "at least 0 ms");
+    if (capacity < 1 || capacity > 100'000'000)
+      return invalid("capacity", capacity, "1 to 100000000");
+    return std::nullopt;
+  }
+};
+
+/// The result of state_map::stats().
+struct state_map_stats {
+  std::uint64_t hits = 0;   ///< The number of locks that found an object.
+  std::uint64_t loads = 0;  ///< The number of locks that found none.
+  std::size_t entries = 0;  ///< The number of keys that have an object or are locked.
+};
+
+/// Exclusive access to one key's object, which may be absent. A lock can move between threads, be
+/// held across `co_await`, and outlive its map and the cluster. One thread at a time may use it.
+///
+/// After commit() or a move, has_value() is false, commit() does nothing, and the other accessors
+/// abort.
+template <class T>
+class [[nodiscard]] state_lock {
+ public:
+  /// Locks nothing.
+  state_lock() = default;
+
+  /// Whether the object is present. If not, load it and call emplace().
+  bool has_value() const noexcept { return entry_ && entry_->object; }
+
+  /// Constructs the object, in place of the current one. Load its data while you hold this lock.
+  template <class... Arguments>
+  T& emplace(Arguments&&... arguments) {
+    return locked().object.emplace(std::forward<Arguments>(arguments)...);
+  }
+
+  /// The object, which you may use until the lock ends. Throws std::bad_optional_access if it is
+  /// absent.
+  T& value() const { return locked().object.value(); }
+  /// The same as value().
+  T& operator*() const { return value(); }
+  /// Accesses a member of value().
+  T* operator->() const { return std::addressof(value()); }
+
+  /// The time until the object expires, at least 0. A stream should read it again at that time.
+  std::chrono::milliseconds expires_in() const noexcept { return locked().expires_in(); }
+
+  /// Declares that the object matches the database, and unlocks the key. The map keeps the object
+  /// if this member has owned the key throughout. The destructor unlocks too, but discards it.
+  void commit() noexcept {
+    if (entry_) table::unlock(*entry_.release());
+  }
+
+ private:
+  using table = state_detail::table<T>;
+  using entry = typename table::entry;
+  friend table;
+
+  struct discard {
+    void operator()(entry* held) const noexcept {
+      held->object.reset();
+      table::unlock(*held);
+    }
+  };
+
+  explicit state_lock(entry& held) noexcept : entry_(&held) {}
+
+  entry& locked() const noexcept {
+    if (!entry_) state_detail::abort_unlocked();
+    return *entry_;
+  }
+
+  std::unique_ptr<entry, discard> entry_;
+};
+
+/// The handle of a request that waits for a key. Destroying it changes nothing. It may be copied,
+/// and may outlive the request and the map.
+class pending_lock {
+ public:
+  /// Whether the request had to wait.
+  explicit operator bool() const noexcept { return static_cast<bool>(cancel_); }
+
+  /// Fails the request with this error if it is still waiting. Unlike with a pending_call, the
+  /// callback runs on the calling thread. Thread-safe and idempotent.
+  void cancel(errc error = errc::canceled) const {
+    if (cancel_) cancel_(error);
+  }
+
+ private:
+  template <class T>
+  friend class state_map;
+
+  std::function<void(errc)> cancel_;
+};
+
+/// A map from keys to objects of any movable type. It is thread-safe, starts no thread and sends no
+/// messages. The cluster must outlive it.
+///
+/// After each ring event, a listener frees the objects that have moved or expired, in time linear
+/// in the capacity. An object can thus be destroyed on any thread, but never under a mutex.
+template <class T>
+class state_map {
+ public:
+  /// May be called before or after cluster::start(). Throws errc::invalid_option or too_many_rings.
+  explicit state_map(cluster& member, const state_map_options& options = {}) {
+    throw_if(options.validate());
+    table_ = std::make_shared<state_detail::table<T>>(member, options);
+    listener_ = routing(member, options.service).on_change([this](const ring_event&) {
+      table_->free_outdated();
+    });
+  }
+
+  /// Fails the waiting requests with errc::stopped. Doesn't wait for locks, which stay usable, or
+  /// for callbacks that have received one. No further call may begin.
+  ~state_map() {
+    listener_.remove();
+    table_->close();
+  }
+
+  state_map(const state_map&) = delete;
+  state_map& operator=(const state_map&) = delete;
+
+  /// Locks a key, after the earlier requests for that key. The lock is not recursive. If this
+  /// member doesn't own the key, the call succeeds too, but the object is always absent. Takes
+  /// amortized constant time, and a hit that needn't wait allocates nothing.
+  ///
+  /// Errors: timed_out; busy if `max_waiters` is reached; empty_key; stopped.
+  result<state_lock<T>> lock(std::string_view key,
+                             std::chrono::milliseconds timeout = default_timeout) {
+    std::future<outcome> granted;
+    return table_->lock(
+        key, [](auto&& immediate) -> outcome { return std::move(immediate); },
+        [&] {
+          const auto promise = std::make_shared<std::promise<outcome>>();
+          granted = promise->get_future();
+          return [promise](outcome held) { promise->set_value(std::move(held)); };
+        },
+        [&](const auto& cancel) {
+          if (granted.wait_for(state_detail::bounded(timeout)) == std::future_status::timeout)
+            cancel(errc::timed_out);
+          return granted.get();
+        });
+  }
+
+  /// The callback form, which has no timeout. <lifering/asio.hpp> has async_lock(), which does.
+  ///
+  /// `done` may be move-only, and is called exactly once. The map has no thread, so it runs inside
+  /// this call if the key is free, and otherwise on the thread that unlocks the key, cancels the
+  /// request or destroys the map. If that thread is already in such a callback, `done` runs after
+  /// that callback, so a chain can't overflow the stack. It must not block, and an exception from
+  /// it terminates the process.
+  template <std::invocable<result<state_lock<T>>> Callback>
+  pending_lock lock(std::string_view key, Callback done) {
+    pending_lock pending;
+    table_->lock(
+        key, [&](outcome held) { state_detail::call_unnested(std::move(done), std::move(held)); },
+        [&] {
+          return [kept = std::make_shared<Callback>(std::move(done))](outcome held) {
+            state_detail::call_unnested(std::move(*kept), std::move(held));
+          };
+        },
+        [&](auto cancel) { pending.cancel_ = std::move(cancel); });
+    return pending;
+  }
+
+  /// The counts since construction. If `hits` stays at 0, check that your reads call commit().
+  /// Linear in the capacity.
+  state_map_stats stats() const {
+    state_map_stats counts;
+    table_->count(counts);
+    return counts;
+  }
+
+ private:
+  using outcome = result<state_lock<T>>;
+
+  std::shared_ptr<state_detail::table<T>> table_;
+  listener listener_;
+};
+
+}  // namespace lifering
