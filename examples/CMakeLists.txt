@@ -37,7 +37,7 @@ if(Boost_FOUND AND NOT LIFERING_SANITIZE)
   guide_service(user_cache lifering::cache)
   guide_service(route_tenants lifering::balancer)
   guide_service(pins)
-  guide_service(shop lifering::cache lifering::balancer lifering::tenants lifering::postgres PostgreSQL::PostgreSQL)
+  guide_service(shop lifering::cache lifering::balancer PostgreSQL::PostgreSQL)
 
   if(LIFERING_CONTROL)
     lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp

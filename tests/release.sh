@@ -10,7 +10,7 @@
 #
 #   bash tests/release.sh
 #
-# It leaves the images `lifering` and `tenant-service` in buildah's storage, and the packages in build/packages. They are built on a
+# It leaves the images `lifering` and `shop` in buildah's storage, and the packages in build/packages. They are built on a
 # Debian 12 that debootstrap makes, or on the image that LIFERING_BASE names.
 set -euo pipefail
 
@@ -65,7 +65,7 @@ fi
 
 heading "The images"
 build_image lifering examples/deploy/Containerfile
-build_image tenant-service examples/services/tenant_service/Containerfile
+build_image shop examples/services/Containerfile
 
 heading "The packages"
 build_image lifering-build examples/deploy/Containerfile --target build
@@ -83,8 +83,8 @@ heading "The manifests' pods, from the images"
 new_container lifering
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes.yaml
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes-cache.yaml
-new_container tenant-service
-python3 -B tests/operations/pods_test.py --image "$files" kubernetes-tenant-service.yaml
+new_container shop
+python3 -B tests/operations/pods_test.py --image "$files" kubernetes-shop.yaml
 
 heading "ARM and x86 members in one cluster"
 new_container lifering

@@ -31,7 +31,7 @@ inline unsigned number_variable(const std::string& name, unsigned fallback) {
 }
 
 // The defaults for LIFERING_BIND, LIFERING_SERVICE and LIFERING_CONTROL, on the IP address in
-// INSTANCE_IP. The cache uses port 8946, and tenants use port 9946.
+// INSTANCE_IP. The cache uses port 8946.
 inline lifering::options default_addresses() {
   const std::string ip = variable("INSTANCE_IP");
   const std::string host = ip.find(':') == ip.npos ? ip : '[' + ip + ']';

@@ -1,15 +1,18 @@
-// One connection of http_server.hpp, with limits for every size and every wait. Only the server and
-// the proxy of tenant_router need this header.
+// One connection of http_server.hpp, with limits for every size and every wait. Only the server,
+// streams and proxies need this header.
 //
 // Header values are never decoded, and bodies are never decompressed. The server computes the
 // length of each outgoing message itself, so the client and the backend cannot disagree on where it
 // ends.
 #pragma once
 
+#include <sys/socket.h>
+
 #include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <functional>
+#include <list>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -37,11 +40,16 @@ using body = http::basic_dynamic_body<beast::flat_buffer>;
 inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
 inline constexpr std::ptrdiff_t max_header_lines = 128;
 
-/// Thrown for a message that breaks a rule or a limit. Its connection can't be used any further.
+/// Thrown for a message that breaks a rule or a limit. The client receives `code`.
 struct bad_message : std::runtime_error {
   bad_message(status given, const std::string& text) : runtime_error(text), code(given) {}
   status code;
 };
+
+/// Parses IP:PORT or [IPV6]:PORT. Throws if the address is invalid.
+tcp::endpoint parse_endpoint(const std::string& address);
+
+awaitable<void> sleep_for(steady_clock::duration time);
 
 /// Removes the fields that concern one connection only (RFC 9110, section 7.6.1).
 void remove_hop_by_hop(http::fields& fields);
@@ -104,6 +112,10 @@ struct client : connection {
   awaitable<void> send(std::string bytes);
   awaitable<void> reply(response outgoing);
 
+  /// Sends the header of a response whose body follows through send(), and ends with the
+  /// connection. The client counts as idle meanwhile, so that streams can't lock new clients out.
+  awaitable<void> begin_stream(response outgoing);
+
   /// Records that the server is waiting for the client to send or read, and allows it `timeout` for
   /// that.
   void start_waiting(steady_clock::duration timeout);
@@ -119,8 +131,52 @@ struct client : connection {
   unsigned version = 11;  ///< The request's HTTP version: 11 is HTTP/1.1.
   bool is_head = false;   ///< The request's method is HEAD, so the response has no body.
   bool keep_alive = false;
+  bool is_streaming = false;
   bool is_idle = true;      ///< The header of its next request has not arrived.
   bool must_close = false;  ///< The server is shutting down, so the next response is the last.
+};
+
+/// Idle connections to the backends. A connection is reused only under the same key. This is an
+/// Asio service, so each io_context has one pool, which is destroyed with it.
+class connection_pool : public asio::execution_context::service {
+ public:
+  static inline asio::execution_context::id id;
+  explicit connection_pool(asio::execution_context& context) : service(context) {}
+
+  /// Returns an idle connection with this key, or else a socket that isn't open.
+  tcp::socket take(const std::string& key, const asio::any_io_executor& executor) {
+    // Drop connections that have been idle for 1 s. Backends wait longer before they close one, so
+    // a request is never sent on a connection that the backend is just closing.
+    const auto oldest = steady_clock::now() - std::chrono::seconds(1);
+    idle_.remove_if([oldest](const entry& each) { return each.idle_since < oldest; });
+    const auto found = std::ranges::find(idle_, key, &entry::key);
+    if (found == idle_.end()) return tcp::socket(executor);
+    tcp::socket socket = std::move(found->socket);
+    idle_.erase(found);
+    // An idle socket must have nothing to read. Otherwise the backend has closed the connection or
+    // has sent stray bytes.
+    char byte = 0;
+    const bool is_usable =
+        ::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
+    return is_usable ? std::move(socket) : tcp::socket(executor);
+  }
+
+  void give_back(const std::string& key, tcp::socket socket) {
+    idle_.push_front({key, std::move(socket), steady_clock::now()});
+    if (idle_.size() > max_idle_) idle_.pop_back();
+  }
+
+ private:
+  struct entry {
+    std::string key;
+    tcp::socket socket;
+    steady_clock::time_point idle_since;
+  };
+
+  void shutdown() override { idle_.clear(); }
+
+  std::size_t max_idle_ = clients_allowed(1024) / 4;
+  std::list<entry> idle_;  ///< The newest first.
 };
 
 }  // namespace web

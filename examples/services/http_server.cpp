@@ -39,11 +39,6 @@ constexpr std::size_t min_rate = 32 << 10;  ///< The lowest acceptable rate, in 
 constexpr auto max_credit = 500ms;          ///< The longest pause that a faster client can earn.
 constexpr auto stall_time = 50ms;           ///< How far a client may fall behind that rate.
 
-awaitable<void> sleep_for(steady_clock::duration time) {
-  asio::steady_timer timer(co_await asio::this_coro::executor, time);
-  co_await timer.async_wait(use_awaitable);
-}
-
 /// Disconnects and removes the client that has stalled for longest. False if none has stalled.
 /// Without this, a few slow clients could use up a limit and lock all others out.
 bool disconnect_stalled(std::vector<client*>& clients) {
@@ -91,13 +86,17 @@ awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   try {
     if (found == routes.end()) {
       outgoing = text_response("no route matches this method and path", status::not_found);
+    } else if (found->stream) {
+      co_await found->stream(incoming, peer);
     } else {
       outgoing = co_await found->handle(incoming);
     }
+  } catch (const bad_message& error) {
+    outgoing = text_response(error.what(), error.code);
   } catch (const std::exception& error) {
     outgoing = text_response(error.what(), status::service_unavailable);
   }
-  co_await peer.reply(std::move(outgoing));
+  if (!peer.is_streaming) co_await peer.reply(std::move(outgoing));
 }
 
 }  // namespace
@@ -119,6 +118,18 @@ std::size_t clients_allowed(std::size_t wanted) {
   const rlimit raised{files.rlim_max, files.rlim_max};
   if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
   return static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur / 3, wanted));
+}
+
+tcp::endpoint parse_endpoint(const std::string& address) {
+  const std::size_t colon = address.rfind(':');
+  const std::size_t bracket = address.starts_with('[') ? 1 : 0;
+  return tcp::endpoint(asio::ip::make_address(address.substr(bracket, colon - 2 * bracket)),
+                       static_cast<std::uint16_t>(std::stoul(address.substr(colon + 1))));
+}
+
+awaitable<void> sleep_for(steady_clock::duration time) {
+  asio::steady_timer timer(co_await asio::this_coro::executor, time);
+  co_await timer.async_wait(use_awaitable);
 }
 
 void remove_hop_by_hop(http::fields& fields) {
@@ -198,7 +209,7 @@ awaitable<void> client::send(std::string bytes) {
   start_waiting(transfer_timeout);
   count_progress(bytes.size());
   co_await asio::async_write(stream, asio::buffer(bytes), use_awaitable);
-  stop_waiting();
+  if (!is_streaming) stop_waiting();
 }
 
 awaitable<void> client::reply(response outgoing) {
@@ -206,6 +217,13 @@ awaitable<void> client::reply(response outgoing) {
   std::string text = begin_response(outgoing);
   if (!is_head) text += outgoing.body();
   return send(std::move(text));
+}
+
+awaitable<void> client::begin_stream(response outgoing) {
+  is_streaming = true;
+  keep_alive = false;
+  waiting_since = steady_clock::now();
+  return send(begin_response(outgoing));
 }
 
 void client::start_waiting(steady_clock::duration timeout) {
@@ -336,12 +354,8 @@ server::server(const std::string& address, std::vector<route> routes, server_opt
           options) {}
 
 server::server(const std::string& address, handler handle, server_options options) try {
-  const std::size_t colon = address.rfind(':');
-  const std::size_t bracket = address.starts_with('[') ? 1 : 0;
-  const tcp::endpoint local(asio::ip::make_address(address.substr(bracket, colon - 2 * bracket)),
-                            static_cast<std::uint16_t>(std::stoul(address.substr(colon + 1))));
   asio::io_context io;
-  tcp::acceptor listening(io, local);
+  tcp::acceptor listening(io, parse_endpoint(address));
   listening.set_option(tcp::no_delay(true));  // Accepted sockets inherit it.
   while (workers_.size() < options.threads)
     workers_.push_back(std::make_unique<worker>(listening, handle, options));

@@ -39,6 +39,8 @@ response text_response(std::string text, status code = status::ok);
 /// Whether the text has 1 to 64 letters, digits, _ or -.
 bool is_name(std::string_view text);
 
+struct client;  // Defined in http_connection.hpp.
+
 /// Maps requests to a handler coroutine. In the pattern, `{name}` matches a string that is_name()
 /// accepts, and `{number}` matches 1 to 6 digits. A handler must not block its thread, which also
 /// serves other requests. If it throws, the client gets 503 with the exception's text.
@@ -46,6 +48,9 @@ struct route {
   verb method;
   std::string_view pattern;
   std::function<awaitable<response>(request&)> handle;
+  /// Replaces `handle` for a long-lived response. It calls client::begin_stream(), and should
+  /// return soon after `client::must_close` is set.
+  std::function<awaitable<void>(request&, client&)> stream{};
 };
 
 struct server_options {
@@ -64,8 +69,6 @@ struct server_options {
 /// to accept: `wanted`, but at most a third of that limit. A client needs up to two descriptors, so
 /// some are always left for gossip.
 std::size_t clients_allowed(std::size_t wanted);
-
-struct client;  // Defined in http_connection.hpp.
 
 /// Serves from construction on, in the background.
 class server {

@@ -1,179 +1,271 @@
-// A shop with durable carts, a shared cache of prices and a balancer. guide/shop.md explains it.
-#include <libpq-fe.h>
-
+// A sharded HTTP service on its own PostgreSQL tables. guide/shop.md explains it.
+//
+// lifering decides which member keeps a cart in memory. The database decides whose write counts.
+#include <algorithm>
 #include <chrono>
 #include <csignal>
+#include <functional>
 #include <iostream>
 #include <map>
-#include <memory>
 #include <optional>
-#include <semaphore>
-#include <sstream>
 #include <string>
 #include <vector>
 
 #include "environment.hpp"
-#include "http_server.hpp"
+#include "forwarder.hpp"
+#include "notifier.hpp"
+#include "postgres.hpp"
 // These come after Boost, so that <lifering/asio.hpp> uses it.
 #include <boost/asio/co_spawn.hpp>
+#include <boost/asio/steady_timer.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <lifering/asio.hpp>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
-#include <lifering/ownership/postgres.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/postgres.hpp>
+#include <lifering/state_map.hpp>
+
+namespace {
 
 using namespace std::chrono_literals;
-using web::awaitable, web::response, web::text_response, web::use_awaitable;
+namespace asio = boost::asio;
+using std::chrono::milliseconds, std::chrono::steady_clock;
+using web::awaitable, web::request, web::response, web::status, web::text_response,
+    web::use_awaitable;
 
-// A tenant's cart. It needs no mutex and no SQL, because lifering::tenants serializes and persists
-// its writes.
-class cart final : public lifering::tenant {
+constexpr std::size_t max_products = 1000;  // In one cart.
+constexpr milliseconds max_wait = 5s;  // For a cart, for a connection, and for conflicts to end.
+constexpr milliseconds heartbeat_interval = 2s;
+
+struct cart {
+  long version = 0;  // 0 until the first write.
+  std::map<std::string, long> quantities;
+};
+
+// The shop's SQL. Nothing here depends on lifering.
+class database {
  public:
-  cart(std::string title, std::string_view stored) : title_(std::move(title)) {
-    std::istringstream lines{std::string(stored)};
-    std::string product;
-    long quantity = 0;
-    while (lines >> quantity >> product)
-      quantities_[product] = quantity;
-    if (!lines.eof()) throw std::runtime_error("failed to parse the stored cart");
-  }
-
-  // "PRODUCT QUANTITY" sets a quantity, and "PRODUCT" adds one.
-  lifering::result<std::string> change(std::string_view request) override {
-    const std::size_t space = request.find(' ');
-    const std::string product(request.substr(0, space));
-    if (space == std::string_view::npos) {
-      ++quantities_[product];
-      return "added";
+  // One statement reads both tables, so that the version belongs to the items.
+  awaitable<cart> load_cart(const std::string& customer) {
+    const auto rows = co_await query(
+        "SELECT version, product, quantity FROM carts LEFT JOIN cart_items USING (customer) "
+        "WHERE customer = $1",
+        customer);
+    cart loaded;
+    for (const auto& row : rows) {
+      loaded.version = std::stol(row[0]);
+      if (!row[1].empty()) loaded.quantities[row[1]] = std::stol(row[2]);
     }
-    std::istringstream number{std::string(request.substr(space + 1))};
-    if (!(number >> quantities_[product]))
-      return reject(std::errc::invalid_argument, "the quantity is out of range");
-    return "ok";
+    co_return loaded;
   }
 
-  lifering::result<std::string> read(std::string_view) const override { return title_ + encode(); }
+  // Returns false, and changes nothing, if the cart no longer has this version. The transaction is
+  // a single statement, so a member that pauses can't keep the row locked.
+  awaitable<bool> store_item(const std::string& customer, long version, const std::string& product,
+                             long quantity) {
+    const auto rows = co_await query(
+        "WITH checked AS ("
+        "  INSERT INTO carts VALUES ($1, $2::bigint + 1) ON CONFLICT (customer)"
+        "  DO UPDATE SET version = $2 + 1 WHERE carts.version = $2 RETURNING customer) "
+        "INSERT INTO cart_items SELECT customer, $3, $4 FROM checked "
+        "ON CONFLICT (customer, product) DO UPDATE SET quantity = $4 RETURNING 1",
+        customer, std::to_string(version), product, std::to_string(quantity));
+    co_return !rows.empty();
+  }
 
-  std::string encode() const override {
-    std::string lines;
-    for (const auto& [product, quantity] : quantities_)
-      lines += '\n' + std::to_string(quantity) + ' ' + product;
-    return lines;
+  // Blocks. The cache calls it on its own threads.
+  std::optional<std::string> load_price(const std::string& product) {
+    const auto rows = connections_.query("SELECT price FROM prices WHERE product = $1", {product});
+    if (rows.empty()) return std::nullopt;
+    return rows[0][0];
+  }
+
+  awaitable<void> store_price(const std::string& product, const std::string& price) {
+    co_await query(
+        "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) DO UPDATE SET price = $2",
+        product, price);
   }
 
  private:
-  std::string title_;
-  std::map<std::string, long> quantities_;
+  // libpq blocks, so it must not run on the server's threads.
+  awaitable<postgres::rows> query(const char* statement, const auto&... values) {
+    return asio::co_spawn(threads_, run(statement, {values...}, steady_clock::now() + max_wait),
+                          use_awaitable);
+  }
+
+  awaitable<postgres::rows> run(const char* statement, std::vector<std::string> values,
+                                steady_clock::time_point deadline) {
+    if (steady_clock::now() > deadline) throw std::runtime_error("the database is overloaded");
+    co_return connections_.query(statement, values);
+  }
+
+  postgres connections_{variable("DATABASE")};
+  asio::thread_pool threads_{8};
 };
 
-// Runs an SQL statement on the prices table, and returns the first value of the result. Each call
-// opens a new connection, which is acceptable because the cache makes calls rare.
-std::optional<std::string> query(const char* statement, std::vector<const char*> values) {
-  const std::string address = variable("DATABASE");
-  static std::counting_semaphore<> connections(4);  // Limits concurrent database connections.
-  connections.acquire();
-  const char* const names[] = {"connect_timeout", "tcp_user_timeout", "dbname", nullptr};
-  const char* const settings[] = {"2", "4000", address.c_str(), nullptr};
-  const std::shared_ptr<PGconn> link(PQconnectdbParams(names, settings, 1), PQfinish);
-  const std::shared_ptr<PGresult> rows(
-      PQexecParams(link.get(), statement, static_cast<int>(values.size()), nullptr, values.data(),
-                   nullptr, nullptr, 0),
-      PQclear);
-  connections.release();
-  if (PQresultStatus(rows.get()) != PGRES_TUPLES_OK)
-    throw std::runtime_error(PQerrorMessage(link.get()));
-  if (PQntuples(rows.get()) == 0) return std::nullopt;
-  return PQgetvalue(rows.get(), 0, 0);
+std::string customer_of(const request& incoming) {
+  std::string customer(incoming["X-Tenant"]);
+  if (web::is_name(customer)) return customer;
+  throw web::bad_message(status::bad_request,
+                         "the header X-Tenant must have 1 to 64 letters, digits, _ or -");
 }
+
+// Formats a cart as a server-sent event. A product's name contains nothing that JSON must escape.
+std::string to_event(const cart& current) {
+  std::string items;
+  for (const auto& [product, quantity] : current.quantities)
+    items += (items.empty() ? "\"" : ",\"") + product + "\":" + std::to_string(quantity);
+  return "data: {\"version\":" + std::to_string(current.version) + ",\"items\":{" + items +
+         "}}\n\n";
+}
+
+class shop {
+ public:
+  explicit shop(lifering::cluster& cluster) : cluster_(cluster) {}
+
+  std::vector<web::route> routes() {
+    using enum web::verb;
+    return {
+        {get, "/cart", std::bind_front(&shop::on_owner, this, &shop::show_cart)},
+        {put, "/cart/{name}/{number}", std::bind_front(&shop::on_owner, this, &shop::update_cart)},
+        {post, "/cart/{name}", std::bind_front(&shop::on_owner, this, &shop::update_cart)},
+        {get, "/cart/events", nullptr, std::bind_front(&shop::stream_cart, this)},
+        {put, "/prices/{name}/{number}", std::bind_front(&shop::update_price, this)}};
+  }
+
+ private:
+  using cart_handler = awaitable<response> (shop::*)(const std::string& customer, const request&);
+
+  awaitable<response> on_owner(cart_handler serve, const request& incoming) {
+    const std::string customer = customer_of(incoming);
+    auto forwarded = co_await forwarder_.forward(customer, incoming);
+    if (forwarded) co_return *std::move(forwarded);
+    balancer_.count(customer);
+    co_return co_await std::invoke(serve, this, customer, incoming);
+  }
+
+  awaitable<lifering::state_lock<cart>> lock_cart(const std::string& customer) {
+    auto locked = co_await lifering::async_lock(carts_, customer, max_wait, use_awaitable);
+    auto held = std::move(locked).or_throw();  // The server turns an exception into status 503.
+    if (!held.has_value()) held.emplace(co_await db_.load_cart(customer));
+    co_return held;
+  }
+
+  awaitable<response> show_cart(const std::string& customer, const request&) {
+    auto held = co_await lock_cart(customer);
+    const cart shown = *held;
+    held.commit();  // Unlocks the cart, and keeps it in memory.
+
+    std::vector<std::string> products;
+    for (const auto& item : shown.quantities)
+      products.push_back(item.first);
+    const auto prices = co_await lifering::async_get_many(prices_, products, use_awaitable);
+    std::string text = cluster_.name() + " has version " + std::to_string(shown.version) +
+                       " of the cart of " + customer;
+    for (std::size_t i = 0; i < products.size(); ++i) {
+      text += '\n' + std::to_string(shown.quantities.at(products[i])) + ' ' + products[i];
+      if (prices[i].error() != lifering::errc::not_found) text += " at " + prices[i].or_throw();
+    }
+    co_return text_response(text);
+  }
+
+  // PUT sets a product's quantity, and POST adds one.
+  awaitable<response> update_cart(const std::string& customer, const request& incoming) {
+    const std::string& product = incoming.values[0];
+    auto held = co_await lock_cart(customer);
+    // The database checks no rejection, so a cart that may be stale must not cause one.
+    if (rejection_of(incoming, *held)) held.emplace(co_await db_.load_cart(customer));
+
+    for (const auto deadline = steady_clock::now() + max_wait; steady_clock::now() < deadline;) {
+      if (auto rejection = rejection_of(incoming, *held)) co_return *std::move(rejection);
+      long& quantity = held->quantities[product];
+      quantity = incoming.method() == web::verb::put ? std::stol(incoming.values[1]) : quantity + 1;
+      // If this throws, the lock ends without commit(), which discards the modified cart.
+      const bool is_stored = co_await db_.store_item(customer, held->version, product, quantity);
+      if (is_stored) {
+        const long version = ++held->version;
+        held.commit();
+        changes_.notify(customer);
+        co_return text_response("version " + std::to_string(version));
+      }
+      held.emplace(co_await db_.load_cart(customer));  // Another member has written first.
+    }
+    throw std::runtime_error("too many conflicting writes");
+  }
+
+  static std::optional<response> rejection_of(const request& incoming, const cart& current) {
+    const std::string version = std::to_string(current.version);
+    if (const auto expected = incoming["X-If-Version"]; !expected.empty() && expected != version)
+      return text_response("the cart has version " + version, status::precondition_failed);
+    if (current.quantities.size() >= max_products &&
+        !current.quantities.contains(incoming.values[0]))
+      return text_response("the cart is full", status::conflict);
+    return std::nullopt;
+  }
+
+  // Each event has the whole cart, so a slow client skips versions and requires no queue.
+  awaitable<void> stream_cart(const request& incoming, web::client& client) {
+    const std::string customer = customer_of(incoming);
+    const bool was_forwarded = co_await forwarder_.forward_stream(customer, incoming, client);
+    if (was_forwarded) co_return;
+    response header(status::ok, 11);
+    header.set(web::http::field::content_type, "text/event-stream");
+    header.set(web::http::field::cache_control, "no-store");
+    co_await client.begin_stream(std::move(header));
+
+    // A notification makes the timer expire, so it also ends a wait that has not begun yet.
+    asio::steady_timer timer(client.stream.get_executor());
+    const web::notifier::subscription subscribed(changes_, customer, timer.get_executor(),
+                                                 [&] { timer.expires_after(0s); });
+    std::pair<std::uint64_t, long> sent(0, -1);
+    while (!client.must_close) {
+      timer.expires_after(heartbeat_interval);
+      const auto token = cluster_.owned_since(customer);  // After subscribing, to miss no move.
+      if (!token) break;  // The client reconnects, and reaches the new owner.
+
+      auto held = co_await lock_cart(customer);
+      const std::pair current(*token, held->version);
+      std::string text = std::exchange(sent, current) != current ? to_event(*held) : ":\n\n";
+      // Only a reload reveals another member's write, so wake up when the cart expires.
+      const auto expires_at = steady_clock::now() + std::max(held.expires_in(), 10ms);
+      timer.expires_at(std::min(timer.expiry(), expires_at));
+      held.commit();  // A slow client must not keep the cart locked.
+
+      co_await client.send(std::move(text));
+      boost::system::error_code notified;
+      co_await timer.async_wait(asio::redirect_error(use_awaitable, notified));
+    }
+  }
+
+  awaitable<response> update_price(const request& incoming) {
+    co_await db_.store_price(incoming.values[0], incoming.values[1]);
+    const auto removed =
+        co_await lifering::async_remove(prices_, incoming.values[0], use_awaitable);
+    removed.or_throw();
+    co_return text_response("ok");
+  }
+
+  lifering::cluster& cluster_;
+  database db_;
+  web::forwarder forwarder_{cluster_};
+  web::notifier changes_{cluster_};
+  const milliseconds expiry_{number_variable("CART_EXPIRY_MS", 60'000)};
+  lifering::state_map<cart> carts_{cluster_, {.expiry = expiry_, .capacity = 100'000}};
+  lifering::balancer balancer_{cluster_};  // Moves busy customers to less busy members.
+  lifering::cache_node caches_{cluster_, {.replicas = number_variable("CACHE_REPLICAS", 1)}};
+  lifering::cache prices_{caches_,
+                          "prices",
+                          std::bind_front(&database::load_price, &db_),
+                          {.expiry = 1h, .loaders = 4}};
+};
+
+}  // namespace
 
 int main() try {
   static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
-  cluster.start();
-
-  // Each cart is in the memory of one member. The balancer moves hot tenants to less busy members.
-  lifering::balancer balancer(cluster);
-  const auto make_cart = [](const std::string& tenant, std::string_view stored) {
-    return std::make_unique<cart>(cluster.name() + " holds the cart of " + tenant, stored);
-  };
-  const std::chrono::milliseconds lease(number_variable("LEASE_MS", 4000));
-  lifering::tenants carts(
-      cluster, lifering::postgres_lease_store(variable("DATABASE")),
-      lifering::postgres_state_store(variable("DATABASE")), make_cart,
-      {.on_request = [&](const std::string& key) { balancer.count(key); }, .lease = lease});
-
-  // All members share one cache of prices.
-  lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
-  const auto query_price = [](const std::string& product) {
-    return query("SELECT price FROM prices WHERE product = $1", {product.c_str()});
-  };
-  lifering::cache prices(caches, "prices", query_price, {.expiry = 1h});
-
-  boost::asio::thread_pool writers(4);  // libpq blocks, so it must not run on the server's threads.
-  const auto put_price = [&](web::request& request) -> awaitable<response> {
-    const auto write_row = [&]() -> awaitable<void> {
-      query(
-          "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) "
-          "DO UPDATE SET price = $2 RETURNING price",
-          {request.values[0].c_str(), request.values[1].c_str()});
-      co_return;
-    };
-    co_await boost::asio::co_spawn(writers, write_row(), use_awaitable);
-    const auto removed = co_await lifering::async_remove(prices, request.values[0], use_awaitable);
-    removed.or_throw();
-    co_return text_response("ok");
-  };
-
-  const response no_tenant = text_response(
-      "the header X-Tenant must have 1 to 64 letters, digits, _ or -", web::status::bad_request);
-  const auto change_cart = [&](web::request& request) -> awaitable<response> {
-    const std::string tenant(request["X-Tenant"]);
-    if (!web::is_name(tenant)) co_return no_tenant;
-    std::string command = request.values[0];
-    if (request.values.size() > 1) command += ' ' + request.values[1];
-    const std::string idempotency_key(request["Idempotency-Key"]);
-    const lifering::request_options options{.idempotency_key = idempotency_key};
-    const auto done =
-        co_await lifering::async_change(carts, tenant, command, options, use_awaitable);
-    if (lifering::tenants::is_rejection(done.error()) ||
-        done.error() == lifering::errc::idempotency_key_reused ||
-        done.error() == lifering::errc::message_too_large)
-      co_return text_response(done.message(), web::status::bad_request);
-    co_return text_response(done.or_throw());  // The server turns an exception into 503.
-  };
-  const auto show_cart = [&](web::request& request) -> awaitable<response> {
-    const std::string tenant(request["X-Tenant"]);
-    if (!web::is_name(tenant)) co_return no_tenant;
-    const auto shown = co_await lifering::async_read(carts, tenant, "", use_awaitable);
-    std::istringstream lines(shown.or_throw());
-    std::string text;
-    std::getline(lines, text);
-    std::vector<std::string> quantities;
-    std::vector<std::string> products;
-    std::string quantity;
-    std::string product;
-    while (lines >> quantity >> product) {
-      quantities.push_back(quantity);
-      products.push_back(product);
-    }
-
-    const auto found = co_await lifering::async_get_many(prices, products, use_awaitable);
-    for (std::size_t i = 0; i < products.size(); ++i) {
-      text += '\n' + quantities[i] + ' ' + products[i];
-      if (found[i].error() != lifering::errc::not_found) text += " at " + found[i].or_throw();
-    }
-    co_return text_response(text);
-  };
-
-  const web::server http(cluster.self().service,
-                         {{web::verb::put, "/prices/{name}/{number}", put_price},
-                          {web::verb::put, "/cart/{name}/{number}", change_cart},
-                          {web::verb::post, "/cart/{name}", change_cart},
-                          {web::verb::get, "/cart", show_cart}});
-
+  shop service(cluster.start());
+  const web::server http(cluster.self().service, service.routes());
   cluster.serve_when_joined();
   return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {

@@ -1,53 +1,81 @@
 #!/usr/bin/env python3
 """Measures the guide's shop as three instances on this machine, with wrk and a dedicated PostgreSQL server.
 
-    bench_shop.py speed SHOP [OTHER_SHOP...]    requests a second without a proxy, so that two thirds are forwarded
+    bench_shop.py speed SHOP                    reads and writes, with and without the state map
     bench_shop.py restart SHOP [CONNECTIONS]    2000 connections through HAProxy, while the instances restart one by one
 
-`speed` runs one wrk with the guide's load.lua and 32 connections against each instance. The programs take turns, and each is compared
-with the last. `restart` fails if a request fails, or if an update is lost or repeated.
+`speed` runs one wrk with 32 connections against each instance, on 900 carts of five products. The variants take turns, and it prints
+the medians. Without the state map, the expiry is 0 and no request is forwarded, as in a stateless service. PostgreSQL doesn't
+call fsync(). `restart` fails if a request fails, or if an update is lost or repeated.
 """
+import collections
+import contextlib
+import itertools
 import os
 import pathlib
 import re
 import statistics
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "programs"))
-from shops import EXAMPLES, HOSTS, Shops
+from shops import HOSTS, Shops
 
-ROUNDS, SECONDS = 2, 4
+ROUNDS, SECONDS = 3, 3
+REQUESTS = {"Reads": '"GET", "/cart"', "Writes": '"POST", "/cart/product1"'}
+FILL = """
+CREATE EXTENSION pg_stat_statements;
+INSERT INTO prices SELECT 'product' || n, n FROM generate_series(1, 5) n;
+INSERT INTO carts SELECT 'tenant-' || n, 1 FROM generate_series(0, 2999) n;
+INSERT INTO cart_items SELECT customer, product, 1 FROM carts, prices;
+ANALYZE
+"""
 
 
-def cpu_seconds(shops):
-    fields = [pathlib.Path(f"/proc/{each.pid}/stat").read_text().rpartition(")")[2].split() for each in shops.running.values()]
-    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+def counters(shops):
+    """The queries so far, and the CPU time of the instances and of PostgreSQL in microseconds."""
+    server = shops.database.process.pid
+    backends = pathlib.Path(f"/proc/{server}/task/{server}/children").read_text().split()
+    ticks = 0
+    for pid in *backends, *(each.pid for each in shops.running.values()):
+        with contextlib.suppress(OSError):  # The backend of psql may just have exited.
+            ticks += sum(map(int, pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
+    return int(shops.database.query("SELECT sum(calls) FROM pg_stat_statements")), 1e6 * ticks / os.sysconf("SC_CLK_TCK")
 
 
-def load(shops):
-    """Returns the requests a second, and the instances' CPU time for each request in microseconds."""
-    before = cpu_seconds(shops)
-    runs = [shops.start(["wrk", "-t1", "-c32", f"-d{SECONDS}s", "--timeout=20s", "-s", EXAMPLES / "services/load.lua",
-                         f"http://{host}:8080"], stdout=subprocess.PIPE, text=True) for host in HOSTS.values()]
+def load(shops, customers, request, seconds=SECONDS):
+    """`customers` lists those that are sent to each instance. Returns the requests a second, and the counters for each request."""
+    before, runs = counters(shops), []
+    for name, host in HOSTS.items():
+        (shops.directory / f"{name}.lua").write_text(
+            f"math.randomseed({len(runs)}) local all = {{{', '.join(map(repr, customers[name]))}}}\n"
+            f"function request() return wrk.format({request}, {{['X-Tenant'] = all[math.random(#all)]}}) end")
+        runs.append(shops.start(["wrk", "-t1", "-c32", f"-d{seconds}s", "--timeout=20s", "-s", f"{name}.lua", f"http://{host}:8080"],
+                                stdout=subprocess.PIPE, text=True))
     reports = "".join(run.communicate()[0] for run in runs)
     assert not re.search("Socket errors|Non-2xx", reports), reports
     requests = sum(map(int, re.findall(r"(\d+) requests in", reports)))
-    return sum(map(float, re.findall(r"Requests/sec: +(\S+)", reports))), 1e6 * (cpu_seconds(shops) - before) / requests
+    return sum(map(float, re.findall(r"Requests/sec: +(\S+)", reports))), *((new - old) / requests for new, old in zip(counters(shops), before))
 
 
-def speed(programs):
-    samples = {program: [] for program in programs}
-    for program in ROUNDS * programs:
-        with Shops(program) as shops:
+def speed(program):
+    samples = collections.defaultdict(list)
+    for expiry in ROUNDS * ["0", "60000"]:
+        with Shops(program, database_settings=["--shared_preload_libraries=pg_stat_statements"], CART_EXPIRY_MS=expiry) as shops:
+            shops.database.query(FILL)
             shops.launch(*HOSTS)
-            shops.wait_until_balanced()
-            load(shops)  # Loads the tenants, and fills their carts.
-            samples[program] += [load(shops), load(shops)]
-    medians = {program: [statistics.median(column) for column in zip(*rows)] for program, rows in samples.items()}
-    for program, (rate, time) in medians.items():
-        print(f"{program}: {rate:.0f} requests a second ({min(samples[program])[0]:.0f} to {max(samples[program])[0]:.0f}), "
-              f"{rate / medians[programs[-1]][0]:.2f} times the last; the instances compute {time:.0f} us for each")
+            own = {name: list(itertools.islice(shops.customers_of(name), 300)) for name in HOSTS}
+            variants = {"Without the state map": own} if expiry == "0" else {
+                "State map, sent to the owner": own, "State map, sent to any member": dict.fromkeys(HOSTS, sum(own.values(), []))}
+            time.sleep(3)  # The tokens settle.
+            load(shops, own, REQUESTS["Reads"], 1)
+            for (kind, request), (variant, customers) in itertools.product(REQUESTS.items(), variants.items()):
+                samples[kind, variant].append(load(shops, customers, request))
+    print("| Workload | Service | Requests per second | Queries per request | CPU time per request |")
+    for (kind, variant), rows in sorted(samples.items()):
+        rate, queries, cpu_time = map(statistics.median, zip(*rows))
+        print(f"| {kind} | {variant} | {rate:,.0f} | {queries:.3f} | {cpu_time:.0f} µs |")
 
 
 def restart(program, connections="2000"):
@@ -58,4 +86,4 @@ def restart(program, connections="2000"):
 
 if len(sys.argv) < 3 or sys.argv[1] not in ("speed", "restart"):
     sys.exit(__doc__)
-speed(sys.argv[2:]) if sys.argv[1] == "speed" else restart(*sys.argv[2:])
+speed(sys.argv[2]) if sys.argv[1] == "speed" else restart(*sys.argv[2:])

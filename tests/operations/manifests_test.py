@@ -20,8 +20,8 @@ from metrics_page import IP, get
 KUBERNETES_PROGRAMS = sys.argv[1]
 
 # The longest time from SIGTERM to the exit, as the programs' documentation promises it.
-SECONDS_TO_STOP = {"lifering-agent": 8, "lifering-cache": 70, "tenant_service": 25 + 2}
-WORKLOADS = ["kubernetes.yaml", "kubernetes-cache.yaml", "kubernetes-tenant-service.yaml"]
+SECONDS_TO_STOP = {"lifering-agent": 8, "lifering-cache": 70, "shop": 25 + 20}
+WORKLOADS = ["kubernetes.yaml", "kubernetes-cache.yaml", "kubernetes-shop.yaml"]
 
 
 def of_kind(objects, kind):
@@ -123,7 +123,7 @@ class Manifests(unittest.TestCase):
 
         servers.wait_until(lambda: len(targets()) >= 3, "Prometheus has found the pods")
         self.assertEqual(targets(), [(f"shop/{name}", f"{name}-0", f"http://{IP}:7947/metrics")
-                                     for name in ("lifering", "lifering-cache", "tenant-service")])
+                                     for name in ("lifering", "lifering-cache", "shop")])
 
 
 unittest.main(argv=sys.argv[:1], verbosity=2, warnings="ignore")

@@ -15,7 +15,6 @@ import re
 import secrets
 import shutil
 import socket
-import struct
 import subprocess
 import sys
 import time
@@ -112,9 +111,10 @@ class Pod:
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE, "status.podIP": self.ip,
                   "metadata.labels['topology.kubernetes.io/zone']": ""}
         self.environment = {"PATH": "/run/bin:/usr/sbin:/usr/bin:/sbin:/bin", **(DATABASE if "envFrom" in container else {})}
+        expand = lambda text: re.sub(r"\$\((\w+)\)", lambda found: self.environment[found[1]], text)
         for each in container["env"]:
-            self.environment[each["name"]] = each["value"] if "value" in each else fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
-        words = [re.sub(r"\$\((\w+)\)", lambda found: self.environment[found[1]], word) for word in container["command"] + container["args"]]
+            self.environment[each["name"]] = expand(each["value"]) if "value" in each else fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
+        words = [expand(word) for word in container["command"] + container.get("args", [])]
         self.process = servers.start(workload.cleanup, self.inside(words), env=self.environment, stdin=subprocess.DEVNULL,
                                      stdout=subprocess.DEVNULL)
 
@@ -159,28 +159,24 @@ class CacheClient:
         return "anvil" in self.send(pod, f"get {key}")
 
 
-class TenantClient:
+class ShopClient:
     @staticmethod
-    def call(pod, method, *texts):
-        """A call of gRPC whose message has these short texts in its first fields."""
-        message = b"".join(bytes([number << 3 | 2, len(text)]) + text.encode() for number, text in enumerate(texts, 1))
-        return subprocess.run(["curl", "-q", "-s", "--noproxy", "*", "--max-time", "30", "--http2-prior-knowledge", "--data-binary", "@-",
-                               "-H", "content-type: application/grpc", "-H", "te: trailers",
-                               f"http://{pod.ip}:{pod.workload.client_port()}/tenants.Tenants/{method}"],
-                              input=struct.pack("!BI", 0, len(message)) + message, stdout=subprocess.PIPE).stdout
+    def call(pod, method, path, key):
+        return subprocess.run(["curl", "-q", "-sf", "--noproxy", "*", "--max-time", "30", "-X", method, "-H", f"X-Tenant: {key}",
+                               f"http://{pod.ip}:{pod.workload.client_port()}{path}"], stdout=subprocess.PIPE).stdout
 
     def write(self, pod, key):
-        return b"tenant-service-" in self.call(pod, "Add", key, "anvil")
+        return b"version" in self.call(pod, "PUT", "/cart/anvil/1", key)
 
     def has(self, pod, key):
-        return b"anvil" in self.call(pod, "List", key)
+        return b"anvil" in self.call(pod, "GET", "/cart", key)
 
 
 def start_database(cleanup):
     database = servers.Postgres(cleanup, "-h", NODE)
     pathlib.Path(database.directory, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
     database.query(f"ALTER ROLE test PASSWORD '{DATABASE['PGPASSWORD']}'; SELECT pg_reload_conf();"
-                   + (servers.OPERATIONS.parent / "services/tenant_service/schema.sql").read_text())
+                   + (servers.OPERATIONS.parent / "services/schema.sql").read_text())
 
 
 def wait_until_healthy(workload):
@@ -237,7 +233,7 @@ def main():
         workload = Workload(cleanup, arguments.manifest, arguments.image or "/")
         if "envFrom" in workload.container:
             start_database(cleanup)
-        clients = {"lifering-agent": None, "lifering-cache": CacheClient(), "tenant_service": TenantClient()}
+        clients = {"lifering-agent": None, "lifering-cache": CacheClient(), "shop": ShopClient()}
         check(workload, clients[workload.container["command"][0]], is_quiet=bool(arguments.image))
 
 

@@ -81,6 +81,8 @@ if(TARGET shop)
   if(LIFERING_PYTHON)
     lifering_add_test(shop COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/shop_test.py $<TARGET_FILE:shop>
       TIMEOUT 900 ${may_be_skipped})
+    lifering_add_test(shop.faults COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/shop_faults_test.py $<TARGET_FILE:shop>
+      TIMEOUT 900 ${may_be_skipped})
   endif()
 endif()
 

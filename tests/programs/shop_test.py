@@ -1,27 +1,26 @@
-"""examples/services/shop.cpp as three processes: how it forwards, and how it shuts down.
+"""examples/services/shop.cpp as three processes: how it writes, forwards, streams and shuts down.
 
     shop_test.py SHOP [CASE...]
 
-The lease is long, so that a busy machine doesn't make it expire unexpectedly.
+The expiry is long, so that it can't hide a missing reload. shop_faults_test.py tests the shop under load.
 """
 import http.client
 import itertools
-import os
-import signal
+import json
 import sys
 import time
 import unittest
 
 from shops import HOSTS, PATIENCE, Shops, eventually
-from proxies import skip_without
-from servers import unread_bytes_at
+from proxies import fetch, skip_without
+from servers import Relay, freeze, unread_bytes_at
 
 skip_without("haproxy", "wrk")
 
 
 class Shop(unittest.TestCase):
     def setUp(self):
-        self.shops = self.enterContext(Shops(sys.argv[1], LEASE_MS="8000"))
+        self.shops = self.enterContext(Shops(sys.argv[1], CART_EXPIRY_MS="3600000"))
         self.shops.launch(*HOSTS)
 
     def connect(self, name="shop-1"):
@@ -37,72 +36,148 @@ class Shop(unittest.TestCase):
         response = connection.getresponse()
         return response.status, response.read().decode()
 
-    def exchange(self, connection, *request):
-        self.send(connection, *request)
+    def exchange(self, connection, *request, **headers):
+        self.send(connection, *request, **headers)
         return self.read_response(connection)
 
     def tenant_of(self, name):
-        """A tenant that this member holds, once all three have their shares."""
-        self.shops.wait_until_balanced()
-        connection, tenants = self.connect(), (f"tenant-{number}" for number in range(1000))
-        return next(tenant for tenant in tenants if self.exchange(connection, "GET", "/cart", tenant)[1].startswith(name))
+        return next(self.shops.customers_of(name))
+
+    def restart(self, name, **variables):
+        self.shops.stop(name)
+        self.shops.launch(name, **variables)
+
+    def stream(self, name, tenant):
+        """Yields the carts that a stream sends, until it closes."""
+        self.send(connection := self.connect(name), "GET", "/cart/events", tenant)
+        deadline = time.monotonic() + PATIENCE
+        for line in connection.getresponse():
+            self.assertLess(time.monotonic(), deadline)
+            if line.startswith(b"data:"):
+                yield json.loads(line[5:])
+
+    def make_stale(self, tenant):
+        """Adds anvils through shop-3 until the owner, shop-2, has an outdated cart in memory. Returns the latest version."""
+        def attempt():
+            version = self.add_behind_the_owner(tenant)
+            return f"version {version} " not in self.exchange(self.connect(), "GET", "/cart", tenant)[1] and version
+        return eventually(attempt)
+
+    def add_behind_the_owner(self, tenant):
+        return int(self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant, **{"X-Forwarded-To-Owner": "1"})[1].split()[1])
 
     def test_rolling_restart_fails_no_request_and_neither_loses_nor_repeats_an_update(self):
         gently = "function delay() return 200 end"
         print(self.shops.add_anvils_through_a_rolling_restart(200, 60, gently, [("timeout server 30s", "timeout server 120s")]))
 
-    def test_forwarded_requests_reuse_connections_and_retries_with_an_idempotency_key_are_applied_once(self):
+    def test_requests_are_validated_forwarded_and_counted_and_reuse_connections(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
-        for _ in range(100):
-            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))
-        self.assertIn(len(unread_bytes_at(f"{HOSTS['shop-2']}:9946")), range(1, 3))
+        for version in range(1, 101):
+            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, f"version {version}\n"))
+        self.assertEqual(len(unread_bytes_at(f"{HOSTS['shop-2']}:8080")), 1)
+        eventually(lambda: self.shops.metric("shop-1", 'routed_calls_total{outcome="forwarded"}') > 50)
         self.assertEqual(self.exchange(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
-        self.assertEqual(self.exchange(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
-
-        for name in HOSTS:
-            self.send(through := self.connect(name), "POST", "/cart/anvil", tenant, **{"Idempotency-Key": "once"})
-            self.assertEqual(self.read_response(through), (200, "added\n"))
-        self.send(connection, "POST", "/cart/rope", tenant, **{"Idempotency-Key": "once"})
-        self.assertEqual(self.read_response(connection)[0], 400)
-        self.assertIn("\n101 anvil", self.exchange(connection, "GET", "/cart", tenant)[1])
+        self.assertEqual(self.exchange(connection, "GET", "/cart", tenant)[1], f"shop-2 has version 100 of the cart of {tenant}\n100 anvil at 7\n")
 
         for bad in "", "two words", "x" * 65:
             self.assertEqual(self.exchange(connection, "GET", "/cart", bad)[0], 400)
         for path in "/", "/cart/", "/cart//1", "/cart/a/b", "/cart/a/1234567", "/cart/a/{number}", "/cart/a/1/", "/cart/a%20/1":
             self.assertEqual(self.exchange(connection, "PUT", path, tenant)[0], 404, path)
 
-    def test_requests_for_a_frozen_holder_block_no_thread_and_are_applied_once_even_if_it_resumes(self):
-        frozen, local = self.tenant_of("shop-2"), self.tenant_of("shop-1")
-        holder, posts, client = self.shops.running["shop-2"], [self.connect() for _ in range(20)], self.connect()
-        self.assertEqual(self.exchange(client, "PUT", "/cart/rocket/0", frozen)[0], 200)
-        holder.send_signal(signal.SIGSTOP)
-        os.waitpid(holder.pid, os.WUNTRACED)
-        self.send(client, "PUT", "/cart/rocket/1", frozen)
-        for number, connection in enumerate(posts):
-            self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
-        eventually(lambda: sum(unread_bytes_at(f"{HOSTS['shop-2']}:9946")) > 1000)  # More requests than shop-1 has threads.
-        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", local)[0], 200)
+    def test_a_stale_cart_neither_overwrites_a_write_nor_rejects_one(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        version = self.make_stale(tenant)
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, f"version {version + 1}\n"))
+        for age, status in (0, 200), (1, 412):
+            version = self.make_stale(tenant)
+            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant, **{"X-If-Version": version - age})[0], status)
+        self.assertEqual(self.shops.anvils()[tenant], version)
 
-        # On a busy machine the takeover may exceed the timeout of a request.
-        for number, connection in enumerate(posts):
-            while self.read_response(connection)[0] != 200:
-                self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
-        self.read_response(client)
-        eventually(lambda: self.exchange(client, "PUT", "/cart/rocket/2", frozen)[0] == 200)
-        holder.send_signal(signal.SIGCONT)
-        eventually(lambda: not any(unread_bytes_at(f"{HOSTS['shop-2']}:9946")))
-        self.shops.wait_until_balanced()
-        self.assertIn("\n20 anvil\n2 rocket\n", self.exchange(client, "GET", "/cart", frozen)[1])
+    def test_a_write_whose_outcome_is_unknown_is_not_retried_and_a_failed_write_leaves_nothing_in_memory(self):
+        database = self.shops.database
+        relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
+        self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        relay.freezes_at = b"WITH checked"
+        self.send(connection, "POST", "/cart/anvil", tenant)
+        eventually(lambda: not relay.is_thawed.is_set())
+        relay.freezes_at, relay.drops_next_response = None, True
+        relay.freeze(False)
+        self.assertEqual(self.read_response(connection)[0], 503)
+        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
 
-    def test_a_stopping_member_sends_connection_close_and_closes_idle_connections(self):
+        database.query("ALTER TABLE cart_items ADD CHECK (quantity < 2)")
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant)[0], 503)
+        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
+
+    def test_a_write_succeeds_after_the_database_has_restarted_and_after_its_owner_has_crashed(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        self.shops.database.stop()
+        self.shops.database.start()
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "version 1\n"))
+        self.shops.running["shop-2"].kill()
+        self.shops.running["shop-2"].wait()
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "version 2\n"))
+
+    def test_if_the_owner_hangs_its_streams_close_and_reads_are_retried_but_writes_are_not(self):
+        tenant, owner, posts = self.tenant_of("shop-2"), self.shops.running["shop-2"], [self.connect() for _ in range(5)]
+        next(forwarded := self.stream("shop-1", tenant))
+        freeze(owner, True)
+        for connection in posts:  # More requests than shop-1 has threads.
+            self.send(connection, "POST", "/cart/anvil", tenant)
+        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
+        moved_at = time.monotonic()
+        list(forwarded)
+        self.assertLess(time.monotonic() - moved_at, 8, "only the forwarder's timeout has closed the stream")
+        owner.kill()
+        statuses = [self.read_response(connection)[0] for connection in posts]
+        self.assertEqual(statuses[0], 503)
+        eventually(lambda: self.shops.metric("shop-1", 'routed_calls_total{outcome="failed"}') == statuses.count(503))
+        self.assertEqual(self.shops.anvils()[tenant], statuses.count(200))
+
+    def test_a_stream_sends_a_write_before_the_next_heartbeat_and_closes_when_its_key_moves(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        streams, quantities = [self.stream(name, tenant) for name in ("shop-1", "shop-2")], itertools.count(1)
+
+        def is_prompt():
+            began, quantity = time.monotonic(), next(quantities)
+            self.exchange(connection, "PUT", f"/cart/anvil/{quantity}", tenant)
+            for stream in streams:
+                self.assertIn({"version": quantity, "items": {"anvil": quantity}}, stream)
+            return time.monotonic() < began + 1
+
+        eventually(lambda: all(is_prompt() for _ in range(4)))
+        self.assertEqual(fetch(f"{HOSTS['shop-2']}:7947", "/drain", "POST")[0], 200)
+        for stream in streams:
+            list(stream)
+        self.assertEqual(self.exchange(self.connect("shop-2"), "GET", "/cart/events", tenant, **{"X-Forwarded-To-Owner": "1"}), (200, ""))
+
+    def test_an_open_stream_sends_another_members_write_after_a_pause_and_after_the_expiry(self):
+        tenant = self.tenant_of("shop-2")
+        next(stream := self.stream("shop-2", tenant))
+        freeze(self.shops.running["shop-2"], True)
+        eventually(lambda: self.shops.metric("shop-3", "ring_nodes") == 2)
+        self.add_behind_the_owner(tenant)
+        freeze(self.shops.running["shop-2"], False)
+        self.assertIn(1, (cart["version"] for cart in stream))
+
+        self.restart("shop-2", CART_EXPIRY_MS="500")
+        self.shops.wait_for_one_ring()
+        next(stream := self.stream("shop-2", tenant))
+        for _ in range(3):  # The token's settling explains at most one reload.
+            self.assertIn(self.add_behind_the_owner(tenant), (cart["version"] for cart in stream))
+
+    def test_a_stopping_member_sends_connection_close_and_closes_idle_connections_and_streams(self):
         tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()
+        next(stream := self.stream("shop-1", tenant))
         busy.auto_open = False
         self.shops.running["shop-1"].terminate()
         for added in itertools.count(1):
-            self.assertEqual(self.exchange(busy, "POST", "/cart/anvil", tenant), (200, "added\n"))
+            self.assertEqual(self.exchange(busy, "POST", "/cart/anvil", tenant), (200, f"version {added}\n"))
             if busy.sock is None:  # The response had "Connection: close".
                 break
             time.sleep(0.01)
+        list(stream)
         self.assertEqual(idle.sock.recv(1), b"")
         self.assertEqual(self.shops.running["shop-1"].wait(PATIENCE), 0)
         self.assertIn(f"\n{added} anvil\n", self.exchange(self.connect("shop-3"), "GET", "/cart", tenant)[1])

@@ -1,4 +1,5 @@
-"""Three members of the guide's shop with a dedicated PostgreSQL server, for shop_test.py and bench/bench_shop.py."""
+"""Members of the guide's shop with a dedicated PostgreSQL server, for its tests and bench/bench_shop.py."""
+import collections
 import os
 import pathlib
 import re
@@ -10,7 +11,7 @@ import time
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / "support"), str(TESTS / "proxies")]
-from proxies import EXAMPLES, PATIENCE, Haproxy, Processes, fetch, eventually
+from proxies import EXAMPLES, PATIENCE, Haproxy, Processes, eventually, fetch, skip_without
 from servers import Postgres
 
 # Loopback addresses of this run alone, so that their fixed ports are free.
@@ -30,7 +31,7 @@ function request()
   return wrk.format("POST", "/cart/anvil", headers, "")
 end
 function response(status, headers, body)
-  if body == "added\\n" then added = added + 1 elseif status ~= 200 then print(status, body) end
+  if body:find("^version") then added = added + 1 elseif status ~= 200 then print(status, body) end
   if is_enough and added == sent then
     local file = io.open("completed", "w")
     file:write(added)
@@ -42,27 +43,43 @@ end
 
 
 class Shops(Processes):
-    def __init__(self, program, **variables):
+    def __init__(self, program, hosts=None, database_settings=(), **variables):
+        """`hosts` has a namespaces.Host for each member. By default, the members are those of HOSTS, on loopback."""
+        skip_without()
         super().__init__()
-        self.program, self.variables, self.running = os.path.abspath(program), variables, {}
-        self.database = Postgres(self)
+        self.program, self.hosts, self.variables, self.running = os.path.abspath(program), hosts, variables, {}
+        self.ips = {name: host.ip for name, host in hosts.items()} if hosts else HOSTS
+        self.database = Postgres(self, *database_settings)
         self.database.query((EXAMPLES / "services/schema.sql").read_text())
 
-    def launch(self, *names):
+    def launch(self, *names, **variables):
         """Returns when these members are ready."""
         for name in names:
-            self.running[name] = self.start([self.program], stderr=self.enter_context(open(self.directory / name, "a")), env={
-                "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": HOSTS[name],
-                "LIFERING_JOIN": ",".join(HOSTS.values()), "DATABASE": self.database.address, **self.variables})
+            words = self.hosts[name].inside(self.program) if self.hosts else [self.program]
+            self.running[name] = self.start(words, stderr=self.enter_context(open(self.directory / name, "a")), env={
+                "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": self.ips[name],
+                "LIFERING_JOIN": ",".join(self.ips.values()), "DATABASE": self.database.address, **self.variables, **variables})
         for name in names:
-            eventually(lambda: fetch(f"{HOSTS[name]}:7947", "/ready")[0] == 200, (self.directory / name).read_text)
+            eventually(lambda: fetch(f"{self.ips[name]}:7947", "/ready")[0] == 200, (self.directory / name).read_text)
 
-    def wait_until_balanced(self):
-        def gauges(name):
-            pages = "".join(fetch(f"{host}:7947", "/metrics")[1].decode() for host in HOSTS.values())
-            return [int(value) for value in re.findall(rf"^lifering_ownership_{name}{{.*}} (\d+)", pages, re.M)]
+    def metric(self, member, name):
+        found = re.search(rf"^lifering_{re.escape(name)} (\S+)", fetch(f"{self.ips[member]}:7947", "/metrics")[1].decode(), re.M)
+        return float(found[1]) if found else 0
 
-        eventually(lambda: all(shards := gauges("shards")) and sum(shards) == 16384 and not any(gauges("shards_moving")))
+    def wait_for_one_ring(self):
+        eventually(lambda: time.sleep(0.1) or all(self.metric(name, "ring_nodes") == len(self.running) for name in self.running))
+
+    def customers_of(self, name):
+        """Yields customers that this member owns, once all members have their shares."""
+        self.wait_for_one_ring()
+        for customer in (f"tenant-{number}" for number in range(3000)):
+            if fetch(f"{self.ips[name]}:8080", "/cart", headers={"X-Tenant": customer})[1].startswith(name.encode()):
+                yield customer
+
+    def anvils(self):
+        """The stored quantity for each customer."""
+        rows = self.database.query("SELECT customer, quantity FROM cart_items WHERE product = 'anvil'")
+        return collections.Counter({customer: int(count) for customer, count in (row.split("|") for row in rows.splitlines())})
 
     def stop(self, name):
         self.running[name].terminate()
@@ -74,14 +91,13 @@ class Shops(Processes):
         class Proxy(Haproxy):
             max_connections = connections + 100
 
-        edits = [("global\n", "global\n  setenv LIFERING_RING_tenants tenants\n"), *edits]
         proxy = self.enter_context(Proxy([f"{host}:7947" for host in HOSTS.values()], edits, token=""))
         eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": "acme"})[0] == 200, proxy.log)
         (self.directory / "add.lua").write_text(ADD_ANVILS.replace("TENANTS", str(tenants)) + script)
         report, completed = self.directory / "report", self.directory / "completed"
         wrk = self.start(["wrk", "-t1", f"-c{connections}", "-d1h", f"--timeout={PATIENCE}s", "--latency", "-s", "add.lua",
                           f"http://{proxy.address}"], stdout=self.enter_context(open(report, "w")))
-        eventually(lambda: int(self.database.query("SELECT count(*) FROM lifering_tenants")) > tenants // 2)
+        eventually(lambda: len(self.anvils()) > tenants // 2)
         for name in HOSTS:
             self.stop(name)
             self.launch(name)
@@ -95,6 +111,6 @@ class Shops(Processes):
             assert not re.search("Socket errors|Non-2xx", report.read_text()), report.read_text()[-3000:]
         for name in HOSTS:
             self.stop(name)
-        stored = sum(map(int, re.findall(r"(\d+) anvil", self.database.query("SELECT encode(state, 'escape') FROM lifering_tenants"))))
+        stored = self.anvils().total()
         assert stored == int(completed.read_text()), f"{completed.read_text()} anvils were added, and {stored} are stored"
         return f"{report.read_text()}No request has failed, and each of the {stored} additions is stored once."

@@ -8,13 +8,11 @@
 #pragma once
 
 #include <fcntl.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
-#include <list>
 #include <memory>
 #include <optional>
 #include <sstream>
@@ -123,49 +121,6 @@ struct stored_request : http::request_header<> {
   }
 
   stored_body content;
-};
-
-/// Idle connections to the backends. A connection is reused only under the same key. This is an
-/// Asio service, so each io_context has one pool, which is destroyed with it.
-class connection_pool : public asio::execution_context::service {
- public:
-  static inline asio::execution_context::id id;
-  explicit connection_pool(asio::execution_context& context) : service(context) {}
-
-  /// Returns an idle connection with this key, or else a socket that isn't open.
-  tcp::socket take(const std::string& key, const asio::any_io_executor& executor) {
-    // Drop connections that have been idle for 1 s. Backends wait longer before they close one, so
-    // a request is never sent on a connection that the backend is just closing.
-    const auto oldest = steady_clock::now() - 1s;
-    idle_.remove_if([oldest](const entry& each) { return each.idle_since < oldest; });
-    const auto found = std::ranges::find(idle_, key, &entry::key);
-    if (found == idle_.end()) return tcp::socket(executor);
-    tcp::socket socket = std::move(found->socket);
-    idle_.erase(found);
-    // An idle socket must have nothing to read. Otherwise the backend has closed the connection or
-    // has sent stray bytes.
-    char byte = 0;
-    const bool is_usable =
-        ::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
-    return is_usable ? std::move(socket) : tcp::socket(executor);
-  }
-
-  void give_back(const std::string& key, tcp::socket socket) {
-    idle_.push_front({key, std::move(socket), steady_clock::now()});
-    if (idle_.size() > max_idle_) idle_.pop_back();
-  }
-
- private:
-  struct entry {
-    std::string key;
-    tcp::socket socket;
-    steady_clock::time_point idle_since;
-  };
-
-  void shutdown() override { idle_.clear(); }
-
-  std::size_t max_idle_ = clients_allowed(proxy_options.max_clients) / 4;
-  std::list<entry> idle_;  ///< The newest first.
 };
 
 /// Adds this proxy to Via. False if the request has passed so many proxies that it must be looping.

@@ -1,67 +1,66 @@
-# Three members of tenant_service, at tenant-service:9000. Use it as a template for a service that uses ownership. Build the
-# image with ../services/tenant_service/Containerfile, set the image name below, load ../services/tenant_service/schema.sql
-# into a PostgreSQL database, and then:
+# Three members of the shop, at shop:8080. Use it as a template for your own application. Build the image with
+# ../services/Containerfile, set the image name below, load ../services/schema.sql into a PostgreSQL database, and then:
 #
-#   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin \
+#   lifering-agent keygen | kubectl create secret generic shop --from-file=cluster.key=/dev/stdin \
 #     --from-file=control-token=<(openssl rand -hex 16) --from-file=read-token=<(openssl rand -hex 16)
-#   kubectl create secret generic tenant-service-database --from-env-file=database.env
-#   kubectl apply -f kubernetes-tenant-service.yaml
-#   kubectl exec tenant-service-0 -- lifering status
+#   kubectl create secret generic shop-database --from-env-file=database.env
+#   kubectl apply -f kubernetes-shop.yaml
+#   kubectl exec shop-0 -- lifering status
 #
-# database.env sets PGHOST, PGDATABASE, PGUSER and PGPASSWORD. Label client pods with tenant-service-client: "true".
-# The leases are in that database. A service that keeps them in Kubernetes instead needs kubernetes-leases.yaml too.
+# database.env sets PGHOST, PGDATABASE, PGUSER and PGPASSWORD. Label client pods with shop-client: "true".
+
 # The Service for clients. Any member accepts requests for any key.
 apiVersion: v1
 kind: Service
 metadata:
-  name: tenant-service
+  name: shop
 spec:
-  selector: {app: tenant-service}
+  selector: {app: shop}
   ports:
-    - {name: grpc, port: 9000}
+    - {name: http, port: 8080}
 ---
 # The seed: this name resolves to the addresses of all pods.
 apiVersion: v1
 kind: Service
 metadata:
-  name: tenant-service-peers
+  name: shop-peers
 spec:
   clusterIP: None
   # Pods become ready by joining, so they must be able to discover each other before they are ready.
   publishNotReadyAddresses: true
-  selector: {app: tenant-service}
+  selector: {app: shop}
   ports:
     - {name: gossip-udp, port: 7946, protocol: UDP}
     - {name: gossip-tcp, port: 7946, protocol: TCP}
+    - {name: peers, port: 8946}
     - {name: control, port: 7947}
-    - {name: grpc, port: 9000}
+    - {name: http, port: 8080}
 ---
 # A StatefulSet pod keeps its name when it is replaced, so it owns the same keys afterwards.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: tenant-service
+  name: shop
 spec:
-  serviceName: tenant-service-peers
+  serviceName: shop-peers
   replicas: 3
   # Pods start in parallel and are updated one at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
-    matchLabels: {app: tenant-service}
+    matchLabels: {app: shop}
   template:
     metadata:
-      labels: {app: tenant-service, app.kubernetes.io/part-of: lifering}
+      labels: {app: shop, app.kubernetes.io/part-of: lifering}
       # These annotations let traffic between members bypass the sidecar, which may exit before the handoff is complete.
-      # With lifering::tenants, add its port 9946 here, in the headless Service and in the NetworkPolicy.
       annotations:
-        traffic.sidecar.istio.io/excludeInboundPorts: "7946"
-        traffic.sidecar.istio.io/excludeOutboundPorts: "7946"
-        config.linkerd.io/skip-inbound-ports: "7946"
-        config.linkerd.io/skip-outbound-ports: "7946"
+        traffic.sidecar.istio.io/excludeInboundPorts: "7946,8946"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "7946,8946"
+        config.linkerd.io/skip-inbound-ports: "7946,8946"
+        config.linkerd.io/skip-outbound-ports: "7946,8946"
     spec:
-      # 5 s for preStop, up to 25 s in which leave() stores the tenants, and 2 s for the last calls.
-      terminationGracePeriodSeconds: 40
+      # 5 s for preStop, up to 25 s in which leave() hands off the keys, and up to 20 s for the last requests.
+      terminationGracePeriodSeconds: 55
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -74,46 +73,38 @@ spec:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: {matchLabels: {app: tenant-service}}
+          labelSelector: {matchLabels: {app: shop}}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: {matchLabels: {app: tenant-service}}
+          labelSelector: {matchLabels: {app: shop}}
       containers:
-        - name: tenant-service
-          image: tenant-service
-          command: [tenant_service]
-          args:
-            - $(POD_NAME)
-            # Gossip and gRPC. [::] covers IPv4 too.
-            - "[::]:7946"
-            - "[::]:9000"
-            # libpq reads the other settings from the secret's environment variables, so the password isn't on the command line.
-            - dbname=$(PGDATABASE)
-            - tenant-service-peers
-            # Pod addresses are reused, so installations that share a network need different ids.
-            - --cluster
-            - $(POD_NAMESPACE)-tenants
-            - --advertise
-            - $(POD_IP)
-            - --control
-            - "[::]:7947"
+        - name: shop
+          image: shop
+          command: [shop]
           envFrom:
-            - secretRef: {name: tenant-service-database}
+            - secretRef: {name: shop-database}
           env:
-            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: LIFERING_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: INSTANCE_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # Pod addresses are reused, so installations that share a network need different ids.
+            - {name: LIFERING_CLUSTER, value: $(POD_NAMESPACE)-shop}
+            - {name: LIFERING_JOIN, value: shop-peers}
+            # libpq reads the other settings from the secret's environment variables.
+            - {name: DATABASE, value: dbname=$(PGDATABASE)}
             - {name: LIFERING_KEY_FILE, value: /etc/lifering/cluster.key}
             # Behind a sidecar, all clients connect from loopback, so tokens are required. `lifering` reads the first file too.
             - {name: LIFERING_CONTROL_TOKEN_FILE, value: /etc/lifering/control-token}
             - {name: LIFERING_CONTROL_READ_TOKEN_FILE, value: /etc/lifering/read-token}
-            - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
+            # The shop listens here, and `lifering` connects here. [::] covers IPv4 too.
+            - {name: LIFERING_CONTROL, value: "[::]:7947"}
           ports:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
+            - {name: peers, containerPort: 8946}
             - {name: control, containerPort: 7947}
-            - {name: grpc, containerPort: 9000}
+            - {name: http, containerPort: 8080}
           # No liveness probe on /ready: restarting a pod does not fix a network partition.
           readinessProbe:
             httpGet: {path: /ready, port: control}
@@ -121,7 +112,7 @@ spec:
           # The member keeps serving until the Service has stopped sending it new connections.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
-          # No CPU limit: a throttled member misses probes, and loses its lease.
+          # No CPU limit: a throttled member misses probes.
           resources:
             requests: {cpu: 250m, memory: 128Mi}
             limits: {memory: 512Mi}
@@ -133,38 +124,39 @@ spec:
             - {name: key, mountPath: /etc/lifering, readOnly: true}
       volumes:
         - name: key
-          secret: {secretName: tenant-service, defaultMode: 0440}
+          secret: {secretName: shop, defaultMode: 0440}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: tenant-service
+  name: shop
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: {app: tenant-service}
+    matchLabels: {app: shop}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: tenant-service
+  name: shop
 spec:
   podSelector:
-    matchLabels: {app: tenant-service}
+    matchLabels: {app: shop}
   policyTypes: [Ingress]
   ingress:
     - from:
-        - podSelector: {matchLabels: {app: tenant-service}}
+        - podSelector: {matchLabels: {app: shop}}
       ports:
         - {port: 7946, protocol: UDP}
         - {port: 7946, protocol: TCP}
-        - {port: 9000}  # A member forwards calls to their holders.
+        - {port: 8946}  # The cache.
+        - {port: 8080}  # A member forwards requests to their owners.
     # Clients are not authenticated, so this label is the only access control.
     - from:
-        - podSelector: {matchLabels: {tenant-service-client: "true"}}
+        - podSelector: {matchLabels: {shop-client: "true"}}
       ports:
-        - {port: 9000}
+        - {port: 8080}
     # Set this to your Prometheus namespace. The kubelet's probes need no rule.
     - from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

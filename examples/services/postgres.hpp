@@ -1,0 +1,80 @@
+// A pool of connections to PostgreSQL that never retries a statement. This code is independent of
+// lifering, so you can replace it with the client that you already use.
+#pragma once
+
+#include <libpq-fe.h>
+#include <poll.h>
+
+#include <memory>
+#include <mutex>
+#include <stdexcept>
+#include <string>
+#include <utility>
+#include <vector>
+
+/// Thread-safe. It opens one connection for each concurrent call, so limit the calling threads.
+class postgres {
+ public:
+  using rows = std::vector<std::vector<std::string>>;
+
+  /// Takes a libpq connection string, such as "host=db dbname=shop". Connects when needed.
+  explicit postgres(std::string address) : address_(std::move(address)) {}
+
+  /// Runs a statement as one transaction, and blocks meanwhile. Throws std::runtime_error if it
+  /// fails or its outcome is unknown. A retry would be wrong: a conditional write would conflict
+  /// with its own first attempt, and the caller would then apply it again.
+  rows query(const char* statement, const std::vector<std::string>& parameters) {
+    std::vector<const char*> values;
+    for (const std::string& parameter : parameters)
+      values.push_back(parameter.c_str());
+    connection link = take_idle();
+    if (!link) link = connect();
+    const std::unique_ptr<PGresult, decltype(&PQclear)> result(
+        PQexecParams(link.get(), statement, static_cast<int>(values.size()), nullptr, values.data(),
+                     nullptr, nullptr, 0),
+        PQclear);
+    const ExecStatusType status = PQresultStatus(result.get());
+    if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK)
+      throw std::runtime_error(PQerrorMessage(link.get()));
+
+    rows found;
+    for (int row = 0; row < PQntuples(result.get()); ++row) {
+      found.emplace_back();
+      for (int column = 0; column < PQnfields(result.get()); ++column)
+        found.back().emplace_back(PQgetvalue(result.get(), row, column));
+    }
+    const std::lock_guard lock(mutex_);
+    idle_.push_back(std::move(link));
+    return found;
+  }
+
+ private:
+  using connection = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+
+  /// Skips the connections that the server has closed, which have something to read.
+  connection take_idle() {
+    const std::lock_guard lock(mutex_);
+    while (!idle_.empty()) {
+      connection link = std::move(idle_.back());
+      idle_.pop_back();
+      pollfd input{PQsocket(link.get()), POLLIN, 0};
+      if (::poll(&input, 1, 0) == 0) return link;
+    }
+    return {nullptr, PQfinish};
+  }
+
+  /// Without these timeouts, a locked row or an unreachable server would block a call for minutes.
+  connection connect() const {
+    const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
+                                 "keepalives_interval", "dbname",           nullptr};
+    const char* const values[] = {"5", "4000", "2", "1", address_.c_str(), nullptr};
+    connection link(PQconnectdbParams(names, values, 1), PQfinish);
+    if (PQstatus(link.get()) != CONNECTION_OK) throw std::runtime_error(PQerrorMessage(link.get()));
+    PQclear(PQexec(link.get(), "SET statement_timeout = '5s'"));
+    return link;
+  }
+
+  const std::string address_;
+  std::mutex mutex_;
+  std::vector<connection> idle_;
+};
