@@ -110,7 +110,7 @@ class Run:
         excuses = self.excuses + (checks.busy_machine(timeline) if self.is_lenient else [])
         found = [*checks.two_holders(history, self.world.proofs), *checks.removed_values(history, excuses),
                  *checks.failed_requests(history, excuses), *checks.lost_updates(history, timeline, excuses),
-                 *checks.lost_entries(history, excuses), *checks.wrong_ledgers(history)]
+                 *checks.lost_entries(history, excuses), *checks.wrong_ledgers(history), *checks.stale_ledgers(history, excuses)]
         # The log may not yet show a stall that explains the latest ones.
         self.violations += [(at, text) for at, text in found if at < self.recovered_at or not self.is_lenient]
         self.violations += [(now(), text) for text in self.world.crashes]

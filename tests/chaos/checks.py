@@ -10,6 +10,9 @@ import math
 import re
 
 FAULT = {"requests", "updates", "entries"}
+DEPOSITS = ("deposit", "deposit-here")
+LEDGER_EXPIRY = 15.01  # As in service.cpp, plus the resolution of the state map's clock.
+SETTLING_TIME = 3.5  # Of a token, with a margin for a late timer.
 
 
 @dataclasses.dataclass
@@ -78,15 +81,28 @@ def lost_updates(history, timeline, excuses):
 
 
 def wrong_ledgers(history):
-    """tenants.hpp: "A change that succeeds was applied exactly once", and "One that fails was applied once or not at all".
-    No fault excuses a breach."""
+    """shop.md: "An acknowledged write is applied exactly once", and a failed one at most once. No fault excuses a breach."""
     counts, sent = collections.Counter(), collections.Counter()
-    for request in history:
+    for request in (each for each in history if each.verb in DEPOSITS):
         sent[request.key] += 1
-        if request.verb == "deposit" and request.is_ok:
-            if not counts[request.key] < request.number <= sent[request.key]:
-                yield request.ended, f"{request}, after the count {counts[request.key]} and {sent[request.key]} requests"
+        if request.is_ok:
+            if request.number <= counts[request.key]:
+                yield request.ended, f"an acknowledged deposit was lost: {request}, after the balance {counts[request.key]}"
+            if request.number > sent[request.key]:
+                yield request.ended, f"a deposit was applied twice: {request}, after {sent[request.key]} requests"
             counts[request.key] = request.number
+
+
+def stale_ledgers(history, excuses):
+    """tutorial.md: a read is stale "never for longer than the expiry". During planned steps, a ledger whose writes are
+    routed by the ring is current as soon as its token has settled."""
+    deposits = by_key(history, *DEPOSITS)
+    for key, reads in by_key(history, "balance").items():
+        for read in reads:
+            if missed := next((each for each in deposits[key] if each.number > read.number), None):
+                needs_expiry = key.startswith("stray") or is_excused(excuses, {"requests", "speed"}, missed.began, read.ended)
+                if read.began - missed.ended > (LEDGER_EXPIRY if needs_expiry else SETTLING_TIME):
+                    yield read.ended, f"{read}, {read.began - missed.ended:.1f} s after the balance {missed.number} was acknowledged"
 
 
 def lost_entries(history, excuses):
@@ -118,9 +134,9 @@ def removed_values(history, excuses):
 def disturbed_neighbours(history, bad_member, began, ended, patience):
     """cache.hpp: if the local loader works, "get() never fails because of another member". Other
     requests may fail for `patience` seconds, or if the error comes from the bad member itself.
-    ownership.hpp: "one member that reaches the store can serve all keys". A deposit also needs the
-    path from its member to the holder."""
-    for request in (each for each in history if each.verb != "deposit"):
+    ownership.hpp: "one member that reaches the store can serve all keys". A ledger's requests
+    depend on its owner, which may be the bad member."""
+    for request in (each for each in history if each.verb not in (*DEPOSITS, "balance")):
         allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.response else patience
         is_within = began + allowed < request.began and request.ended < ended
         if not request.is_ok and is_within and request.pod not in (bad_member, None):

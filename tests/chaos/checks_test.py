@@ -43,11 +43,16 @@ class Checks(unittest.TestCase):
         self.expect(0, checks.lost_updates(history, timeline, excuse("updates")))
         self.expect(2, checks.lost_updates(history, timeline, excuse("requests")))
 
-    def test_a_lost_or_duplicated_tenant_write_is_reported(self):
+    def test_a_lost_or_duplicated_deposit_is_reported(self):
         deposits = lambda *responses: [request("deposit", time, response) for time, response in enumerate(responses)]
         self.expect(0, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 2", "ok 4")))
         self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 1")))
         self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 4")))
+
+    def test_a_stale_balance_is_reported_after_the_settling_time_and_in_a_fault_after_the_expiry(self):
+        history = [request("deposit", 2, "ok 5"), *(request("balance", time, "ok 4") for time in (3, 10, 20)), request("balance", 30, "ok 5")]
+        self.expect(2, checks.stale_ledgers(history, []))
+        self.expect(1, checks.stale_ledgers(history, excuse("requests")))
 
     def test_a_reloaded_cache_entry_is_reported_unless_a_fault_excuses_it(self):
         history = [request("browse", time, f"ok {values}") for time, values in enumerate(("- -", "1 1", "- 1", "2 1"))]

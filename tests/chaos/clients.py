@@ -2,6 +2,7 @@
 import dataclasses
 import itertools
 import random
+import re
 import time
 from time import monotonic as now
 
@@ -45,7 +46,14 @@ class Clients:
             in_background(self.repeat, [f"add tenant-{client}-{each}" for each in tenants], 0.3, world.has_proxy and client % 2)
         for client in range(4):
             in_background(self.repeat, [f"stream stream-{client}"], 0.1)
+        for client in range(2):
             in_background(self.repeat, [f"deposit ledger-{client}-{each}" for each in range(3)], 0.2)
+        # A write repairs a stale ledger, so these are read much more often than they are written.
+        in_background(self.repeat, [f"deposit quiet-{each}" for each in range(20)], 1)
+        in_background(self.repeat, [f"balance quiet-{each}" for each in range(20)] + ["balance stray-read"], 0.1)
+        # As behind a lagging proxy, any member writes these. Only the version check and the expiry protect them.
+        in_background(self.repeat, ["deposit-here stray-written", "deposit stray-written"], 0.2)
+        in_background(self.repeat, ["deposit-here stray-read"], 10)
         in_background(self.repeat, [f"browse {page}" for page in range(20)], 0.3)
         in_background(self.repeat, [line for changed, read in zip(RARE_ITEMS, RARE_ITEMS[20:] + RARE_ITEMS)
                                     for line in (f"put {changed}", f"get {read}")], 0.15)
@@ -64,6 +72,7 @@ class Clients:
     def send(self, line, name, ip):
         began, hops = now(), 0
         response = send_request(ip, line) if ip else "error no pod is ready"
+        redirected = re.sub("^(deposit|balance) ", r"\1-here ", line)  # A ledger's request is forwarded only once.
         while response.startswith("elsewhere ") and hops < 4:
-            response, hops = send_request(response.split()[1].split(":")[0], line), hops + 1
+            response, hops = send_request(response.split()[1].split(":")[0], redirected), hops + 1
         self.history.append(Request(*line.split(), name, began, now(), response, hops))

@@ -1,6 +1,6 @@
-// The service that the operator runs. It uses ownership, tenants, the cache, the balancer and the
-// control address together, with encryption, and through the forms with a callback. Its work takes
-// time, so that moves and removals find something to overtake. Its settings come from the
+// The service that the operator runs. It uses ownership, a state map, the cache, the balancer and
+// the control address together, with encryption, and through the forms with a callback. Its work
+// takes time, so that moves and removals find something to overtake. Its settings come from the
 // environment; see Pod in world.py. Those that are not set keep the library's defaults.
 //
 // A client sends "POST /VERB/KEY" to port 9000. The response is "ok ...", "error MESSAGE", or
@@ -8,7 +8,9 @@
 //
 //   - add TENANT: counts a request in the tenant's memory, and returns the count and proof_of().
 //   - stream TENANT: does the same when the tenant has to move, or else after 15 s.
-//   - deposit LEDGER: increments a counter of lifering::tenants, and returns it.
+//   - deposit LEDGER: increments a balance with a conditional write, and returns it.
+//   - balance LEDGER: returns the balance from the state map.
+//   - deposit-here and balance-here: do the same even if this member doesn't own the ledger.
 //   - get ITEM: returns the item's version from the cache.
 //   - put ITEM: increments the version in the database, and removes the item from the cache.
 //   - browse PAGE: returns when each of 100 constant entries was loaded, or "-" if just now.
@@ -29,13 +31,13 @@
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/postgres.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/postgres.hpp>
+#include <lifering/state_map.hpp>
 #include <map>
 #include <sstream>
 #include <thread>
 
 #include "database.hpp"
+#include "postgres.hpp"
 
 namespace {
 
@@ -244,18 +246,27 @@ void load_page(std::vector<lifering::pending_load> entries) {
     entry.finish(std::to_string(now()) + std::string(200, ' '));
 }
 
-struct ledger final : lifering::tenant {
-  explicit ledger(std::string_view stored) : count(std::stol('0' + std::string(stored))) {}
-  lifering::result<std::string> change(std::string_view) override {
-    return std::to_string(++count);
-  }
-  lifering::result<std::string> read(std::string_view) const override { return encode(); }
-  std::string encode() const override { return std::to_string(count); }
-  long count;
+struct ledger {
+  long balance = 0;
+  long version = 0;
 };
 
-lifering::tenants_options ledger_options() {
-  return {.name = "ledgers", .lease = ownership_options().lease};
+postgres ledger_db(setting("DATABASE"));  ///< Unlike `db`, it never retries a statement.
+
+ledger load_ledger(const std::string& key) {
+  const auto rows = ledger_db.query("SELECT balance, version FROM ledgers WHERE name = $1", {key});
+  return rows.empty() ? ledger() : ledger{std::stol(rows[0][0]), std::stol(rows[0][1])};
+}
+
+/// Returns false after a conflict.
+bool try_deposit(const std::string& key, ledger& current) {
+  sleep_for(40ms);
+  const auto rows = ledger_db.query(
+      "INSERT INTO ledgers VALUES ($1, $2, $3) ON CONFLICT (name) DO UPDATE "
+      "SET balance = $2, version = $3 WHERE ledgers.version = $3 - 1 OR $4 RETURNING 1",
+      {key, std::to_string(++current.balance), std::to_string(++current.version),
+       setting("UNCONDITIONAL", "0")});
+  return !rows.empty();
 }
 
 class service {
@@ -275,7 +286,8 @@ class service {
       return from->respond("ok");
     }
     inject_fault("requests");
-    if (verb == "deposit") return deposit(from, key);
+    if (verb.starts_with("deposit") || verb.starts_with("balance"))
+      return use_ledger(from, verb, key);
     if (verb == "get") return get(from, key);
     if (verb == "put") return put(from, key);
     if (verb == "browse") return browse(from, key);
@@ -285,10 +297,16 @@ class service {
  private:
   lifering::cache& cache_of(const std::string& item) { return item == "list" ? lists_ : items_; }
 
-  void deposit(const caller& from, const std::string& key) {
-    ledgers_.change(key, "", {.timeout = 11s}, [from](const result<std::string>& got) {
-      got ? from->respond("ok " + *got) : from->fail(got.message());
-    });
+  void use_ledger(const caller& from, const std::string& verb, const std::string& key) {
+    const auto owner = lifering::routing(cluster_, ledger_ring).owner(key);
+    if (owner && owner->name != cluster_.name() && !verb.ends_with("-here"))
+      return from->respond("elsewhere " + owner->service);
+    auto held = ledgers_.lock(key).or_throw();
+    if (!held.has_value()) held.emplace(load_ledger(key));
+    while (verb.starts_with("deposit") && !try_deposit(key, *held))
+      held.emplace(load_ledger(key));
+    from->respond("ok " + std::to_string(held->balance));
+    held.commit();
   }
 
   void get(const caller& from, const std::string& item) {
@@ -351,10 +369,9 @@ class service {
       cluster_.start(),
       lifering::postgres_lease_store(setting("DATABASE"), setting("LEASES", "leases")), handlers(),
       ownership_options()};
-  lifering::tenants ledgers_{
-      cluster_, lifering::postgres_lease_store(setting("DATABASE"), setting("LEASES", "leases")),
-      lifering::postgres_state_store(setting("DATABASE"), "ledgers"), lifering::make_tenant<ledger>,
-      ledger_options()};
+  /// This ring omits the members that can't reach the database.
+  static constexpr char ledger_ring[] = "ownership";
+  lifering::state_map<ledger> ledgers_{cluster_, {.expiry = 15s, .service = ledger_ring}};
   lifering::balancer balancer_{cluster_};
   lifering::cache_node caches_{cluster_, cache_options()};
   lifering::cache items_{caches_, "items", lifering::async_loader{load_item}};
