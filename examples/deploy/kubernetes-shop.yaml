@@ -112,7 +112,7 @@ spec:
           # The member keeps serving until the Service has stopped sending it new connections.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
-          # No CPU limit: a throttled member misses probes.
+          # Before you add a CPU limit, see "CPU limits" in guide/deploying.md.
           resources:
             requests: {cpu: 250m, memory: 128Mi}
             limits: {memory: 512Mi}
