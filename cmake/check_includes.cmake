@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control cache balancer ownership tenants stores    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control cache balancer ownership stores    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower directories of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower directories of lib/cache; part of `cache`
 #   cluster_lifecycle    lib/cluster/lifecycle, the pure state machines of the facade; part of `cluster`
@@ -31,7 +31,6 @@ set(rules
   "include/lifering/cluster.hpp  : std impure value"
   "include/lifering/detail/extension.hpp : std impure public"
   "include/lifering/detail/member_flags.hpp : std public"
-  "include/lifering/detail/ownership_extension.hpp : std public"
   "include/lifering/cluster/member.hpp   : std impure value"
   "include/lifering/cluster/messenger.hpp : std public"
   "include/lifering/cluster/monitor.hpp  : std public"
@@ -42,9 +41,7 @@ set(rules
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/cluster/routing.hpp  : std public"
   "include/lifering/ownership.hpp : std impure public"
-  "include/lifering/tenants.hpp  : std public"
   "include/lifering/testing.hpp  : std public"
-  "include/lifering/tenants/testing.hpp : std impure value"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
   "lib/balancer/counter.hpp      : std impure value base balancer"
@@ -77,13 +74,6 @@ set(rules
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
   "lib/swim                      : std value base swim"
-  "lib/tenants/stores            : std impure system public base stores"
-  "lib/tenants/format.cpp        : std tenants protobuf"
-  "lib/tenants/connections.cpp         : std impure public base wire net tenants"
-  "lib/tenants/driver.hpp         : std impure system public base tenants"
-  "lib/tenants/store_watch.hpp   : std impure public base tenants"
-  "lib/tenants/testing.cpp       : std impure public base tenants"
-  "lib/tenants                   : std public base tenants"
   "lib/testing                   : std impure public base"
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net/dns/queries.cpp       : std impure system value base net asio ares"
@@ -118,11 +108,9 @@ set(rules
   "tests/chaos                   : std impure system public local"
   "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
-  "tests/tenants                 : std impure system public base wire tenants local support catch asio"
   "tests/cache                   : std impure system public base cache local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire cluster_lifecycle sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
-  "tests/fuzz/tenants_message.cpp : std public base tenants local"
   "tests/fuzz/datagram_stream.cpp : std net local asio"
   "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net cache sim local support catch"
@@ -135,7 +123,7 @@ set(rules
   "tests/bench/bench_member.cpp : std impure system public base swim wire control support"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer build_version callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
+set(value_headers balancer build_version callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -177,7 +165,7 @@ function(kind_of include own_directory out)
     set(kind cluster_lifecycle)
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|tenants|stores|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|stores|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND directory MATCHES "^(${own_directory})?$")
     set(kind "local")

@@ -98,12 +98,10 @@ target_compile_definitions(lifering_asio_headers INTERFACE ASIO_STANDALONE ASIO_
 
 # --- What the other components need ---
 
-set(dependents tenants postgres etcd kubernetes sqlite)
-set(prerequisites OWNERSHIP OWNERSHIP OWNERSHIP OWNERSHIP TENANTS)
-foreach(component prerequisite IN ZIP_LISTS dependents prerequisites)
+foreach(component postgres etcd kubernetes)
   string(TOUPPER LIFERING_${component} option)
-  if(${option} AND NOT LIFERING_${prerequisite})
-    lifering_skip(${option} lifering::${component} LIFERING_${prerequisite})
+  if(${option} AND NOT LIFERING_OWNERSHIP)
+    lifering_skip(${option} lifering::${component} LIFERING_OWNERSHIP)
     set(${option} OFF)
   endif()
 endforeach()

@@ -111,7 +111,6 @@ function(lifering_find_links missing_list)
   lifering_find_c_library(microhttpd microhttpd.h libmicrohttpd::libmicrohttpd microhttpd)
   lifering_find_package(CURL::libcurl CURL 7.66)
   lifering_find_package(PostgreSQL::PostgreSQL PostgreSQL 14)
-  lifering_find_package(SQLite::SQLite3 SQLite3)
 
   set(names ${${missing_list}})
   foreach(name cares protobuf sodium spdlog)

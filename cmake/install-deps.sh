@@ -14,16 +14,16 @@ set -euo pipefail
 # Where releases differ in a package's name, a|b stands for the first that this one has.
 build=(
   g++ cmake ninja-build libasio-dev 'libc-ares-dev|libcares-dev' libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev
-  libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev libsqlite3-dev nlohmann-json3-dev 'pkg-config|pkgconf'
+  libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev 'pkg-config|pkgconf'
 )
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
   chromium clang clang-format curl libbenchmark-dev libclang-rt-dev prometheus spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua wrk
-  doxygen doxygen-awesome-css libevent-dev
+  doxygen doxygen-awesome-css
   gcovr libboost-dev libmemcached-tools memcached python3-pymemcache
-  libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf sqlite3
+  libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
   python3-yaml
 )
 packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
@@ -34,7 +34,7 @@ release=(
 # The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.
 build_for_dnf=(
   gcc-c++ cmake ninja-build asio-devel c-ares-devel protobuf-devel protobuf-lite-devel protobuf-compiler libsodium-devel
-  spdlog-devel xxhash-devel cli11-devel cpp-httplib-devel libmicrohttpd-devel json-devel sqlite-devel pkgconf-pkg-config
+  spdlog-devel xxhash-devel cli11-devel cpp-httplib-devel libmicrohttpd-devel json-devel pkgconf-pkg-config
 )
 test_for_dnf=(catch-devel ccache python3)
 

@@ -15,7 +15,6 @@ cmake_path(APPEND pc_includedir "\${prefix}" ${CMAKE_INSTALL_INCLUDEDIR})
 # a flag for the linker.
 set(pc_of_libcurl -lcurl)
 set(pc_of_PostgreSQL -lpq)
-set(pc_of_SQLite3 -lsqlite3)
 set(pc_of_Threads -pthread)
 set(pc_of_cares libcares)
 set(pc_of_microhttpd -lmicrohttpd)
@@ -64,7 +63,7 @@ endif()
 install_library(lifering "${PROJECT_DESCRIPTION}" "${cflags}")
 # The excluded headers are shared only by our own libraries and programs.
 install(DIRECTORY include/lifering TYPE INCLUDE
-  REGEX "/detail/(build_version|diagnostics|extension|flags|member_flags|ownership_extension|without_keys)[.]hpp$" EXCLUDE)
+  REGEX "/detail/(build_version|diagnostics|extension|flags|member_flags|without_keys)[.]hpp$" EXCLUDE)
 
 # The libraries beside the core are installed if they have been built, and can be packaged apart.
 get_property(components GLOBAL PROPERTY LIFERING_COMPONENTS)

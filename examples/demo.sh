@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Five processes on loopback agree on who owns every key; one is killed, one leaves, and the killed one restarts.
-# Then three other processes increment a durable counter, and its holder is killed.
+# Then three other processes share a cache, which loads each value once and keeps it through a rolling restart.
 #
 #   bash examples/demo.sh [--stay]
 #
@@ -16,9 +16,10 @@ export LC_ALL=C
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 programs=${DEMO_PROGRAMS:-$root/build/demo/bin}
 agent=$programs/lifering-agent
-counter=$programs/counter
 names=(cache-1 cache-2 cache-3 cache-4 cache-5)
 keys=100000
+cache_members=(app-1 app-2 app-3)
+values=300
 
 # The agents take options from LIFERING_ variables, and those of the user's own cluster must not reach them.
 for variable in "${!LIFERING_@}"; do
@@ -31,14 +32,13 @@ if (($# > 1)) || [[ -n $stay && $stay != --stay ]]; then
   exit 2
 fi
 
-# --- Driving the agents: commands are written to a pipe; responses and events are read from a file in $work ---
+# --- Driving the processes: commands are written to a pipe; responses and events are read from a file in $work ---
 
-declare -A pid=() input=() address=() control=() counter_pid=() http_port=()
+declare -A pid=() input=() address=() control=()
 
 cleanup() {
   local status=$?
   ((${#pid[@]} == 0)) || kill -KILL "${pid[@]}" 2>/dev/null || true
-  ((${#counter_pid[@]} == 0)) || kill -KILL "${counter_pid[@]}" 2>/dev/null || true
   if ((status == 0)); then
     rm -rf "$work"
   else
@@ -60,20 +60,26 @@ is_ready() { grep -q '^{"event":"ready"' "$work/$1.out"; }
 has_exited() { ! kill -0 "$1" 2>/dev/null; }
 is_ready_or_exited() { is_ready "$1" || has_exited "${pid[$1]}"; }
 
-# start NAME: runs an agent that joins through the first two, of which one may be itself. Only this script holds the
-# other end of its pipe, so that no agent outlives the script, however that ends.
-start() {
+# launch NAME COMMAND...: runs a process that reads from a pipe. Only this script holds the other end of the pipe, so the
+# process sees the end of its input however the script ends.
+launch() {
   local name=$1 pipe=$work/$1.in fd
   rm -f "$pipe" && mkfifo "$pipe" && : >"$work/$name.out"
   exec {fd}<>"$pipe"
   input[$name]=$fd
   (
     for fd in "${input[@]}"; do exec {fd}>&-; done
-    exec "$agent" --name "$name" --bind "${address[$name]}" --cluster demo --profile local --quit-on-eof \
-      ${stay:+--control "${control[$name]}"} --join "${address[cache-1]}" --join "${address[cache-2]}"
-  ) <"$pipe" >"$work/$name.out" 2>"$work/$name.err" &
+    exec "${@:2}"
+  ) <"$pipe" >"$work/$name.out" 2>>"$work/$name.err" &
   pid[$name]=$!
   disown
+}
+
+# start NAME: runs an agent that joins through the first two, of which one may be itself.
+start() {
+  local name=$1
+  launch "$name" "$agent" --name "$name" --bind "${address[$name]}" --cluster demo --profile local --quit-on-eof \
+    ${stay:+--control "${control[$name]}"} --join "${address[cache-1]}" --join "${address[cache-2]}"
   within 10 is_ready_or_exited "$name" || true
   if has_exited "${pid[$name]}" || ! is_ready "$name"; then
     echo "$name failed to start:"
@@ -82,8 +88,8 @@ start() {
   fi
 }
 
-# remove_agent NAME: closes the agent's pipe, and leaves it out of further checks.
-remove_agent() {
+# close_input NAME: closes the process's pipe, and leaves the process out of further checks.
+close_input() {
   local fd=${input[$1]}
   exec {fd}>&-
   unset "pid[$1]" "input[$1]"
@@ -91,11 +97,11 @@ remove_agent() {
 
 running_agents() { printf '%s\n' "${!pid[@]}" | sort; }
 
-# responses_after NAME LINES: the agent's responses, without events, that follow the first LINES lines of its output.
+# responses_after NAME LINES: the process's responses, without events, that follow the first LINES lines of its output.
 responses_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
 has_responses() { (($(responses_after "$1" "$2" | wc -l) >= $3)); }
 
-# query NAME < COMMANDS: sends the commands to the agent, and prints one response for each, in order.
+# query NAME < COMMANDS: sends the commands to the process, and prints one response for each, in order.
 query() {
   local name=$1 commands=$work/commands before wanted writer
   cat >"$commands"
@@ -117,30 +123,26 @@ event_delay() {
     awk -v since="$since" '$1 >= since { printf "%.2f", $1 - since; exit }'
 }
 
-# --- Driving the counters: each acknowledged step is a line "COUNT HOLDER" in $work/steps ---
+# --- Driving the members of the cache: they respond to each key with its value, and log each database query ---
 
-# step NAME KEY: sends that process a request to increment the counter, with the idempotency key KEY.
-step() (
-  exec 3<>"/dev/tcp/127.0.0.1/${http_port[$1]}" || exit
-  printf 'POST /steps/%s HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n' "$2" >&3
-  grep -E '^[0-9]+ counter-[0-9]$' <&3 >>"$work/steps"
-) 2>/dev/null
-
-# client NAME: increments the counter through that process until $work/enough exists. A step that fails is retried through a random process.
-client() {
-  local number=0 through
-  while [[ ! -e $work/enough ]] && ((++number && SECONDS < deadline)); do
-    through=$1
-    until step "$through" "$1-$number" || ((SECONDS >= deadline)); do
-      through=counter-$((1 + RANDOM % 3))
-      sleep 0.05
-    done
-  done
+start_cache_member() {
+  launch "$1" "$programs/cache_member" "$1" "${address[$1]}" "${address[app-1]}" "${address[app-2]}" "${address[app-3]}"
 }
 
-steps() { wc -l <"$work/steps"; }
-has_steps() { (($(steps) >= $1)); }
-counts_without_gaps() { cmp -s <(cut -d ' ' -f 1 "$work/steps" | sort -n) <(seq "$(steps)"); }
+restart_cache_member() {
+  local process=${pid[$1]}
+  close_input "$1"
+  within 25 has_exited "$process" && start_cache_member "$1" && within 25 shares_cache "$1"
+}
+
+every_cache_member() { # COMMAND
+  local name
+  for name in "${cache_members[@]}"; do "$1" "$name" || return 1; done
+}
+
+shares_cache() { grep -qx ready "$work/$1.out"; }
+reads_all_values() { [[ $(seq -f 'key-%g' "$values" | query "$1") == "$(seq -f 'the value of key-%g' "$values")" ]]; }
+has_database_queries() { (($(cat "$work"/app-*.err | grep -c 'database query for') == $1)); }
 
 # --- Checks ---
 
@@ -226,13 +228,13 @@ show_event_delays() { # EVENT MEMBER
   for name in $(running_agents); do echo "  $name reported $2 as $1 after $(event_delay "$name" "$1" "$2") s"; done
 }
 
-# first_free_port: prints the first of ten consecutive unused ports.
+# first_free_port: prints the first of ten consecutive unused ports, whose cache ports (1000 higher) are unused too.
 first_free_port() {
   local first port
   while true; do
     first=$((20000 + RANDOM % 10000))
     for ((port = first; port < first + 2 * ${#names[@]}; port++)); do
-      ! grep -qiE ":($(printf '%04x|%04x' "$port" $((port + 2000)))) " /proc/net/{tcp,tcp6,udp,udp6} 2>/dev/null || continue 2
+      ! grep -qiE ":($(printf '%04x|%04x' "$port" $((port + 1000)))) " /proc/net/{tcp,tcp6,udp,udp6} 2>/dev/null || continue 2
     done
     echo "$first"
     return
@@ -260,7 +262,7 @@ one_is_killed() {
   begin_chapter "cache-3 is killed with SIGKILL"
   since=$EPOCHREALTIME
   kill -KILL "${pid[cache-3]}"
-  remove_agent cache-3
+  close_input cache-3
   check "every survivor reported it as failed" within 15 every_agent has_reported failed cache-3
   show_event_delays failed cache-3
   check "all fingerprints agree again" within 5 fingerprints_agree
@@ -277,7 +279,7 @@ one_leaves() {
   since=$EPOCHREALTIME
   echo leave >&"${input[cache-5]}"
   check "the process exited" within 10 has_exited "$process"
-  remove_agent cache-5
+  close_input cache-5
   check "every survivor reported it as left" within 10 every_agent has_reported left cache-5
   show_event_delays left cache-5
   check "none reported it as failed" every_agent has_not_reported failed cache-5
@@ -299,36 +301,21 @@ the_killed_one_returns() {
   show_fingerprints
 }
 
-a_counter_loses_nothing() {
-  begin_chapter "Three other processes increment a durable counter, and its holder is killed"
-  local port name holder before clients=()
+a_cache_survives_a_rolling_restart() {
+  begin_chapter "Three other processes share a cache, and restart one at a time"
+  local port name
   port=$(first_free_port)
   deadline=$((SECONDS + 55))
-  : >"$work/steps"
-  for name in counter-{1..3}; do
-    http_port[$name]=$((port + ${name#*-} + 3))
-    setpriv --pdeathsig KILL "$counter" "$name" "127.0.0.1:$((port + ${name#*-}))" "127.0.0.1:$((port + 1))" \
-      "${http_port[$name]}" "$work" 2>"$work/$name.err" &
-    counter_pid[$name]=$!
-    disown
+  for name in "${cache_members[@]}"; do address[$name]=127.0.0.1:$((port++)); done
+  every_cache_member start_cache_member
+  check "all three have joined the cache" within 25 every_cache_member shares_cache
+  check "each of them reads the same $values values" every_cache_member reads_all_values
+  check "the $((3 * values)) reads caused $values database queries, one for each value" has_database_queries "$values"
+  for name in "${cache_members[@]}"; do
+    check "$name has left, and a new process has taken its place" restart_cache_member "$name"
   done
-  for name in counter-{1..3}; do
-    client "$name" &
-    clients+=($!)
-  done
-  check "three clients increment the counter, each through a different process" within 25 has_steps 200
-  holder=$(tail -n 1 "$work/steps" | cut -d ' ' -f 2)
-  kill -KILL "${counter_pid[${holder:=counter-1}]}"
-  unset "counter_pid[$holder]"
-  before=$(steps)
-  echo "  $holder held the counter, and was killed after $before increments"
-  check "increments continue after the crash" within 25 has_steps $((before + 200))
-  touch "$work/enough"
-  wait "${clients[@]}"
-  echo "  $(tail -n 1 "$work/steps" | cut -d ' ' -f 2) holds it now"
-  check "the $(steps) responses count from 1 to $(steps), so no increment was lost or applied twice" counts_without_gaps
-  kill -KILL "${counter_pid[@]}" || true
-  counter_pid=()
+  check "each of the new processes reads all $values values" every_cache_member reads_all_values
+  check "no value was loaded again" has_database_queries "$values"
 }
 
 stay_up() {
@@ -374,7 +361,7 @@ if [[ -z ${DEMO_PROGRAMS:-} ]]; then
   ((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
   quietly "Installing packages" bash cmake/install-deps.sh build
   quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
-  quietly "Building" cmake --build --preset demo --target lifering-agent counter ${stay:+lifering-cli}
+  quietly "Building" cmake --build --preset demo --target lifering-agent cache_member ${stay:+lifering-cli}
   [[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
 fi
 
@@ -385,7 +372,7 @@ five_form_a_cluster
 one_is_killed
 one_leaves
 the_killed_one_returns
-a_counter_loses_nothing
+a_cache_survives_a_rolling_restart
 
 if ((${#failures[@]} > 0)); then
   echo "The demo failed:"

@@ -4,7 +4,7 @@
 #   bash tests/compare_traces.sh [--as-built] A B [COMPONENT...]
 #
 # A and B are build directories or git revisions. A directory is brought up to date first, unless --as-built is given. A
-# revision is built in build/revisions. The components are sim, swim, balancer, cache, ownership and tenants; the default is all.
+# revision is built in build/revisions. The components are sim, swim, balancer, cache and ownership; the default is all.
 #
 # A run is known by its test case and its seed, and is compared if both builds have it. A run of a renamed
 # case is recognized by its seed and its checksum. Exit code 1 means that some
@@ -17,8 +17,7 @@ declare -A programs=(
   [swim]=tests/swim/swim_random_test
   [balancer]=tests/balancer/balancer_machine_test
   [cache]=tests/cache/cache_machine_test
-  [ownership]=tests/ownership/ownership_machine_test
-  [tenants]=tests/tenants/tenants_machine_test)
+  [ownership]=tests/ownership/ownership_machine_test)
 scenarios=(join/form-5:1 failure/crash:2 mixed/everything:3 leave/leave:4 failure/pause:5 restart/restart-moved:8
   mixed/random:{1..200})
 

@@ -18,8 +18,6 @@ COMPONENTS = {
     "etcd": ["ownership", "libcurl::libcurl"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
     "postgres": ["ownership", "libpq::libpq"],
-    "tenants": ["ownership", "libsodium::libsodium", "protobuf::libprotobuf"],
-    "sqlite": ["tenants", "sqlite3::sqlite3"],
 }
 
 
@@ -29,7 +27,7 @@ class Lifering(ConanFile):
     package_type = "static-library"
     settings = "os", "arch", "compiler", "build_type"
     options = {component: [True, False] for component in COMPONENTS}
-    default_options = {component: component in ("cache", "ownership", "tenants") for component in COMPONENTS}
+    default_options = {component: component in ("cache", "ownership") for component in COMPONENTS}
 
     def _source_tree(self):
         return pathlib.Path(self.recipe_folder).parents[1]
@@ -56,8 +54,6 @@ class Lifering(ConanFile):
             self.requires("libcurl/[>=7.66 <9]")
         if self.options.postgres:
             self.requires("libpq/[*]")
-        if self.options.sqlite:
-            self.requires("sqlite3/[>=3.31 <4]")
 
         # Only the headers of these are used, and only inside, so a program may have other versions.
         self.requires("asio/[>=1.18 <1.37]", visible=False)

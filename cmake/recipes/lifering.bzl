@@ -137,15 +137,9 @@ def _cache():
 def _ownership():
     driver = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
     _component("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)])
-    _component("postgres", ["lib/%s/stores/postgres.cpp" % component for component in ["ownership", "tenants"]], uses = ["@postgres//:libpq"], base = ":ownership")
+    _component("postgres", ["lib/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
     for store in ["etcd", "kubernetes"]:
         _component(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
-
-def _tenants():
-    machine = ["lib/tenants/%s.cpp" % name for name in ["caller", "format", "health", "holder", "request_stats", "scheduler", "send_buffer"]]
-    layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
-    _component("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@protobuf//:protobuf_lite"], base = ":ownership")
-    _component("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():
     """Defines all targets."""
@@ -153,7 +147,6 @@ def lifering_targets():
     _control()
     _cache()
     _ownership()
-    _tenants()
     driver = ["lib/balancer/balancer.cpp"]
     layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]
     _component("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])

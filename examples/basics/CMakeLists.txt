@@ -21,11 +21,6 @@ if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
 endif()
 
-# tenants.md
-if(TARGET lifering::tenants)
-  guide_program(tenant_errors LINKS lifering::tenants)
-endif()
-
 # deploying.md
 guide_program(encrypted)
 
@@ -35,12 +30,7 @@ guide_program(one_hop_dht)
 if(LIFERING_COMPAT)
   guide_program(cdn_origin LINKS lifering::compat)
 endif()
-find_package(SQLite3 QUIET)
-if(SQLite3_FOUND)
-  guide_program(reshard LINKS SQLite::SQLite3)
-else()
-  message(STATUS "Skipping example reshard: requires SQLite")
-endif()
+guide_program(reshard)
 
 # The top-level README.md
 guide_program(quick_start)
@@ -62,6 +52,6 @@ else()
 endif()
 
 # demo.sh
-if(TARGET lifering::sqlite AND lifering_httplib_FOUND)
-  lifering_program(counter SOURCES counter.cpp LINKS lifering::sqlite PkgConfig::lifering_httplib)
+if(TARGET lifering::cache)
+  lifering_program(cache_member SOURCES cache_member.cpp LINKS lifering::cache)
 endif()

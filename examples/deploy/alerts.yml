@@ -87,12 +87,6 @@ groups:
         annotations:
           summary: "The lease store of {{ $labels.job }} was rolled back and lost writes. A key may have had two holders at the same time."
 
-      - alert: LiferingStateStoreLostWrites
-        expr: sum by (job, group) (increase(lifering_tenants_rollbacks_total[10m])) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "The state store of {{ $labels.job }} was rolled back and lost acknowledged tenant writes."
-
       # A crashed member can't report its lost keys. LiferingMembersMissing covers crashes, unless the member restarts within two minutes.
       - alert: LiferingKeysLost
         expr: increase(lifering_ownership_lost_total[10m]) > 0

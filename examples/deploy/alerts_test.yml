@@ -156,15 +156,6 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingLeaseStoreLostWrites"}', value: 1}]
 
-  - name: the state store failed over to a lagging standby
-    interval: 1m
-    input_series:
-      - {series: 'lifering_tenants_rollbacks_total{job="shop", instance="a", group="tenants"}', values: 0 0 1+0x28}
-    promql_expr_test:
-      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
-        eval_time: 30m
-        exp_samples: [{labels: '{alertname="LiferingStateStoreLostWrites"}', value: 1}]
-
   - name: a member was paused for longer than its lease
     interval: 1m
     input_series:

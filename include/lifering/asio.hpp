@@ -75,7 +75,6 @@
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/state_map.hpp>
-#include <lifering/tenants.hpp>
 #include <list>
 #include <memory>
 #include <mutex>
@@ -357,47 +356,6 @@ auto async_enter(ownership& keys, std::string_view key, std::chrono::millisecond
 template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
 auto async_enter(ownership& keys, std::string_view key, Token&& token = {}) {
   return async_enter(keys, key, ownership::default_wait, std::forward<Token>(token));
-}
-
-/// Asynchronous tenants::change(). Completes with `result<std::string>`.
-template <class Token = token_detail::default_token>
-auto async_change(tenants& all, std::string_view key, std::string_view request,
-                  request_options options, Token&& token = {}) {
-  return async_call<result<std::string>>(
-      [&all, key = std::string(key), request = std::string(request), options = std::move(options)](
-          auto&& done) { return all.change(key, request, options, std::move(done)); },
-      std::forward<Token>(token));
-}
-template <token_detail::other_than<request_options> Token = token_detail::default_token>
-auto async_change(tenants& all, std::string_view key, std::string_view request,
-                  Token&& token = {}) {
-  return async_change(all, key, request, {}, std::forward<Token>(token));
-}
-
-/// Asynchronous tenants::read(). Completes with `result<std::string>`.
-template <class Token = token_detail::default_token>
-auto async_read(tenants& all, std::string_view key, std::string_view request,
-                request_options options, Token&& token = {}) {
-  return token_detail::async_observe<result<std::string>>(
-      [&all, key = std::string(key), request = std::string(request), options = std::move(options)](
-          auto&& done) { return all.read(key, request, options, std::move(done)); },
-      std::forward<Token>(token));
-}
-template <token_detail::other_than<request_options> Token = token_detail::default_token>
-auto async_read(tenants& all, std::string_view key, std::string_view request, Token&& token = {}) {
-  return async_read(all, key, request, {}, std::forward<Token>(token));
-}
-
-/// Asynchronous tenants::erase(). Completes with `result<>`.
-template <class Token = token_detail::default_token>
-auto async_erase(tenants& all, std::string_view key, request_options options, Token&& token = {}) {
-  return async_call<result<>>([&all, key = std::string(key), options = std::move(options)](
-                                  auto&& done) { return all.erase(key, options, std::move(done)); },
-                              std::forward<Token>(token));
-}
-template <token_detail::other_than<request_options> Token = token_detail::default_token>
-auto async_erase(tenants& all, std::string_view key, Token&& token = {}) {
-  return async_erase(all, key, {}, std::forward<Token>(token));
 }
 
 /// Asynchronous cache::get(). Completes with `result<std::string>`.

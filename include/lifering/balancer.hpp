@@ -79,9 +79,9 @@ struct balancer_options {
 /// Balances one member's load on the cluster ring. Create at most one balancer per cluster object.
 /// The cluster must outlive the balancer.
 ///
-/// A segment that it moves takes its cache entries, held keys and tenants along. With
-/// lifering::ownership or lifering::tenants, leave `max_width` at 1, because only one member can
-/// hold a key. Call count() wherever ownership::enter() returns a guard.
+/// A segment that it moves takes its cache entries and held keys along. With lifering::ownership,
+/// leave `max_width` at 1, because only one member can hold a key. Call count() wherever
+/// ownership::enter() returns a guard.
 ///
 /// It is thread-safe and runs one thread. It uses 8 bytes per segment, plus about 120 KB,
 /// regardless of the keys that you count. After fork(), the child may only destroy it. The metrics

@@ -33,7 +33,6 @@ namespace lifering {
 /// | `std::errc`                      | Codes                                                    |
 /// | -------------------------------- | -------------------------------------------------------- |
 /// | `invalid_argument`               | invalid_, empty_, _too_long, _too_large, too_many_points |
-/// |                                  | and idempotency_key_reused                               |
 /// | `no_such_file_or_directory`      | not_found, unknown_member, unknown_node                  |
 /// | `file_exists`                    | duplicate_node, name_in_use, pin_conflict                |
 /// | `resource_unavailable_try_again` | busy                                                     |
@@ -68,7 +67,7 @@ enum class errc {
   unknown_node,         ///< The ring holds no node of that name.
   empty_key,            ///< An empty key has no owner.
   unknown_member,       ///< No member of that name is known.
-  not_found,            ///< A cache key has no value, or a tenant's stored response is gone.
+  not_found,            ///< A cache key has no value.
 
   // The state of the cluster object.
   not_started,      ///< `start()` has not been called.
@@ -105,15 +104,8 @@ enum class errc {
   // Ownership.
   keys_lost,  ///< The member has left, but had to drop the state of some keys without storing it.
 
-  // Tenants.
-  idempotency_key_reused,  ///< The idempotency key was already used for a different request.
-
   // Transports.
   wrong_transport,  ///< The peer uses a different transport, or the transport rejected it.
-
-  // Failures of a tenant's own code.
-  internal_error,     ///< A tenant's function threw an exception, or misused reject().
-  undecodable_state,  ///< The tenant's stored state could not be decoded.
 };
 
 /// The category of errc, named "lifering".
@@ -132,7 +124,7 @@ inline std::string to_string(errc code) {
 /// Whether a call that returned this error may have taken effect, or may still do so later. If not,
 /// the call has changed nothing, as after `busy` or an invalid argument. Otherwise, as after
 /// `timed_out`, retry only an idempotent call. It is true for success, and for any code that is not
-/// an `errc`. For a tenant's rejection, which is never applied, see tenants::is_rejection().
+/// an `errc`.
 LIFERING_API bool may_have_taken_effect(std::error_code error) noexcept;
 
 /// An invalid setting, as a `validate()` function reports it. Using the setting would throw this

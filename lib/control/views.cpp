@@ -274,7 +274,6 @@ response get_metrics(context& shared, const request& req) {
 response get_services(context& shared, const request&) {
   auto rows = json::array();
   for (const metric& each : extension(shared.cluster).component_metrics()) {
-    if (each.histogram) continue;  // Its buckets would fill the status page.
     const json::object_t labels(each.labels.begin(), each.labels.end());
     rows.push_back(
         {{"name", each.name}, {"help", each.help}, {"labels", labels}, {"value", each.value}});

@@ -10,5 +10,5 @@ lifering_layer(net
   USES base swim wire
   LINKS lifering::cares Threads::Threads)
 
-# The cache and the tenants use the carriers too, which a shared lifering doesn't export.
+# The cache uses the carriers too, which a shared lifering doesn't export.
 lifering_private_objects(lifering_net_carriers ${carriers})

@@ -1,5 +1,4 @@
-// A member's further TCP port, on which a component communicates with its peers. The cache and the
-// tenants have one each, with the same rules for its address and for who may connect.
+// A member's further TCP port, on which a cache node communicates with its peers.
 #pragma once
 
 #include <asio/io_context.hpp>

@@ -12,7 +12,7 @@ target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_ma
 # A store that has a dependency is a separate library, and is built where that is found.
 lifering_require(LIFERING_POSTGRES lifering::postgres "libpq 14 or later" PostgreSQL::PostgreSQL)
 if(LIFERING_POSTGRES)
-  lifering_layer(postgres SOURCES stores/postgres.cpp ../tenants/stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)
+  lifering_layer(postgres SOURCES stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)
   lifering_companion(postgres LINKS PostgreSQL::PostgreSQL)
   target_link_libraries(lifering-postgres PUBLIC lifering-ownership)
 endif()

@@ -63,14 +63,6 @@ duration partition_timeout_for(const protocol_options& gossip) {
                             gossip.tolerated_outage + 3 * gossip.probe_interval);
 }
 
-/// Handlers may block, so each call needs a thread. Without any, one thread serves all keys.
-std::size_t max_workers_for(const ownership_handlers& given) {
-  for (const key_handler* each : {&given.acquire, &given.release, &given.start, &given.stop}) {
-    if (access::function_of(*each)) return SIZE_MAX;
-  }
-  return 1;
-}
-
 log_level level_of(notice::kind type) {
   using enum notice::kind;
   if (type == lease_acquired || type == store_recovered || type == store_is_slow ||
@@ -107,8 +99,7 @@ ownership_driver::ownership_driver(cluster& members, std::shared_ptr<lease_store
             leases_, base::rng(base::random_seed())),
       log_(base::logger(
           [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
-          log_level::debug)),
-      workers_("lifering-keys", max_workers_for(handlers_)) {}
+          log_level::debug)) {}
 
 // --- Running the state machines ---
 
@@ -176,7 +167,7 @@ void ownership_driver::start() {
   if (self.services.contains(settings_.name) || self.services.contains(topic_)) {
     throw_if(problem{errc::name_in_use, "this member already has a service named " +
                                             base::quoted(settings_.name) +
-                                            "; each lifering::ownership and lifering::tenants "
+                                            "; each lifering::ownership "
                                             "instance requires a unique `name` option"});
   }
   const extension host(cluster_);
@@ -280,14 +271,6 @@ void ownership_driver::cancel(request_id id) {
 void ownership_driver::set_kept_active(std::string_view key, bool is_kept) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     is_kept ? keys_.keep_active(key, now) : keys_.deactivate(key, now);
-  });
-}
-
-void ownership_driver::abstain(bool abstains) {
-  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    if (std::exchange(abstains_, abstains) == abstains) return;
-    last_members_ = {};
-    read_view(now);
   });
 }
 
@@ -520,7 +503,7 @@ void ownership_driver::read_view(time_point now) {
   for (const member& each : members) {
     if (each.name == member_) {
       phase_ = each.phase;
-      if (each.phase == member_phase::serving && !abstains_) view.weight = each.weight;
+      if (each.phase == member_phase::serving) view.weight = each.weight;
       view.claims = each.claims;
     } else if (const auto entry = each.services.find(topic_); entry != each.services.end()) {
       if (const auto announced = decode_announcement(entry->second)) {

@@ -39,7 +39,6 @@ struct access {
     into.guard.tenure_.is_of_late_guard_ = given.is_late;
     into.holder = std::move(given.holder);
   }
-  static const auto& driver_of(ownership& keys) { return keys.driver_; }
   static const auto& function_of(const key_handler& handler) { return handler.function_; }
 };
 
@@ -70,16 +69,11 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
     access::fill(into, keys_.try_enter(key, boot_time));
     return into.guard || into.holder;
   }
-  /// See key_machine::is_served_here().
-  bool is_served_here(std::string_view key) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
-    return keys_.is_served_here(key);
-  }
   /// Requests access to the key. `done` gets a guard if we hold the key, or else the member that
   /// does.
   void enter(std::string_view key, milliseconds timeout, receiver done);
   /// Holds the key even while it is idle if `is_kept`, and otherwise releases it.
   void set_kept_active(std::string_view key, bool is_kept);
-  void abstain(bool abstains);
   /// Completes `done` once we hold exactly the shards that the ring assigns to us. Doesn't block.
   void wait_balanced(milliseconds timeout, balance_receiver done);
   ownership_status status();
@@ -151,7 +145,6 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   member_list last_members_ LIFERING_GUARDED_BY(mutex_);
   member_phase phase_ LIFERING_GUARDED_BY(mutex_) = member_phase::joining;
   bool is_isolated_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool abstains_ LIFERING_GUARDED_BY(mutex_) = false;  ///< See ownership::abstain().
   /// Whether we report this component as ready. It is set permanently once we may first acquire
   /// shards.
   bool is_ready_ LIFERING_GUARDED_BY(mutex_) = false;
@@ -167,7 +160,7 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   service_map published_;  ///< Our entries in member::services. Only one thread at a time uses it.
   bool has_failed_to_publish_ = false;  ///< Used only together with `published_`.
   std::vector<listener> listeners_;
-  base::thread_pool workers_;
+  base::thread_pool workers_{"lifering-keys"};
   std::jthread store_thread_;
   std::jthread deadline_thread_;
   std::jthread gossip_thread_;

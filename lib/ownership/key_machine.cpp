@@ -99,13 +99,6 @@ void key_machine::enter(request_id id, std::string_view key, time_point now, tim
   advance_key(state, now);
 }
 
-bool key_machine::is_served_here(std::string_view key) {
-  shard_state* const shard = shards_[shard_of(key, settings_.shard_bits)];
-  if (shard == nullptr) return false;
-  const base::unique_lock lock(shard->mutex);
-  return shard->is_served() && !shard->holder;
-}
-
 void key_machine::reject(request_id id, const result<>& reason, time_point now) {
   const auto found = requests_.find(id);
   if (found == requests_.end()) return;

@@ -16,8 +16,7 @@
 // live, and because all tenures become invalid a little before the lease ends.
 //
 // The work of advance() is proportional to the number of keys that have changed or whose shard has
-// changed. try_enter() and is_served_here() may be called on any thread. All other calls must be
-// serialized.
+// changed. try_enter() may be called on any thread. All other calls must be serialized.
 #pragma once
 
 #include <array>
@@ -109,8 +108,6 @@ class key_machine {
   /// result is empty. `now()` is called only if needed.
   template <class Clock>
   enter_result try_enter(std::string_view key, Clock now);
-  /// Whether we hold the key's shard, and are not handing it off.
-  bool is_served_here(std::string_view key);
 
   // Inputs. Call advance() after them.
 

@@ -1,6 +1,5 @@
 // The public classes of <lifering/ownership.hpp>. They check arguments, and call the I/O driver.
 #include <lifering/detail/extension.hpp>
-#include <lifering/detail/ownership_extension.hpp>
 #include <lifering/ownership.hpp>
 
 #include "base/option_checks.hpp"
@@ -152,10 +151,6 @@ result<> ownership::deactivate(std::string_view key) {
   return {};
 }
 
-void ownership::abstain(bool abstains) {
-  driver_->abstain(abstains);
-}
-
 result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
   return base::wait_for_result<result<>>(
       [&](auto done) { driver_->wait_balanced(timeout, std::move(done)); });
@@ -168,25 +163,6 @@ pending_call ownership::wait_balanced(std::chrono::milliseconds timeout, callbac
 
 ownership_status ownership::status() const {
   return driver_->status();
-}
-
-ownership_extension::ownership_extension(ownership& keys) noexcept
-    : driver_(ownership_detail::access::driver_of(keys)) {}
-
-entry ownership_extension::try_enter(std::string_view key) const {
-  entry found;
-  driver_->try_enter(key, found);
-  return found;
-}
-
-bool ownership_extension::is_served_here(std::string_view key) const {
-  return driver_->is_served_here(key);
-}
-
-void ownership_extension::enter(
-    std::string_view key, std::chrono::milliseconds timeout,
-    std::shared_ptr<async_detail::completion<result<entry>>> done) const {
-  driver_->enter(key, timeout, std::move(done));
 }
 
 }  // namespace lifering

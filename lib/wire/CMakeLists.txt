@@ -12,7 +12,7 @@ lifering_layer(wire
   USES base swim
   LINKS lifering::protobuf lifering::sodium)
 
-# The cache and the tenants use the secure channel, which a shared lifering doesn't export.
+# The cache uses the secure channel, which a shared lifering doesn't export.
 lifering_private_objects(lifering_wire_channel encryption/secure_channel.cpp)
 if(BUILD_SHARED_LIBS)
   target_link_libraries(lifering_wire_channel PUBLIC lifering::sodium)

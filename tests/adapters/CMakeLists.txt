@@ -41,9 +41,9 @@ if(LIFERING_PYTHON AND NOT LIFERING_SANITIZE)
     LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
 
-if(TARGET echo_member AND TARGET lifering::cache AND TARGET lifering::control AND TARGET lifering::sqlite AND TARGET lifering-cli)
+if(TARGET echo_member AND TARGET lifering::cache AND TARGET lifering::control AND TARGET lifering-cli)
   lifering_program(one_ring_member SOURCES one_ring_member.cpp
-    LINKS echo_protocol lifering::grpc lifering::balancer lifering::cache lifering::control lifering::sqlite lifering::tenants)
+    LINKS echo_protocol lifering::grpc lifering::balancer lifering::cache lifering::control lifering::ownership)
   lifering_add_test(one_ring
     COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/one_ring_test.py $<TARGET_FILE:one_ring_member> $<TARGET_FILE:lifering-cli>
     LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")

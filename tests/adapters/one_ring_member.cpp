@@ -1,17 +1,16 @@
-// A member for one_ring_test.py. It takes its options from the environment, and keeps its stores in
+// A member for one_ring_test.py. It takes its options from the environment, and keeps its leases in
 // the current directory.
 //
 //     one_ring_member core|all
 //
-// With `all`, it runs two caches, tenants and an ownership group.
+// With `all`, it runs two caches and an ownership group.
 #include <csignal>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/control.hpp>
 #include <lifering/grpc.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/ring_client.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/sqlite.hpp>
 #include <optional>
 
 #include "echo.grpc.pb.h"
@@ -19,16 +18,6 @@
 namespace {
 
 using namespace std::chrono_literals;
-
-/// Responds to every request with the name of the member that holds it.
-struct located_tenant final : lifering::tenant {
-  explicit located_tenant(std::string member) : holder(std::move(member)) {}
-  lifering::result<std::string> change(std::string_view) override { return holder; }
-  lifering::result<std::string> read(std::string_view) const override { return holder; }
-  std::string encode() const override { return "state"; }
-
-  std::string holder;
-};
 
 struct components {
   explicit components(lifering::cluster& member) : cluster(member) {}
@@ -43,11 +32,6 @@ struct components {
   lifering::cache users{caches, "users", [](const std::string&) { return "user"; }};
   lifering::cache orders{caches, "orders", [](const std::string&) { return "order"; }};
   lifering::ownership jobs{cluster, lifering::file_lease_store("leases"), {}, {.name = "jobs"}};
-  lifering::tenants carts{cluster, lifering::file_lease_store("leases"),
-                          lifering::sqlite_state_store("states.db"),
-                          [this](const std::string&, std::string_view) {
-                            return std::make_unique<located_tenant>(cluster.name());
-                          }};
 };
 
 class service final : public echo::Echo::Service {
@@ -61,7 +45,7 @@ class service final : public echo::Echo::Service {
     if (has_components) all_.emplace(cluster);
   }
 
-  /// Goes to the key's owner, and uses the cache and the tenant there. The request's text is its
+  /// Goes to the key's owner, and uses the cache and the job there. The request's text is its
   /// cost for the balancer. The response's text names the components that needed another member.
   grpc::Status Write(grpc::ServerContext* call, const echo::Request* request,
                      echo::Response* response) override try {
@@ -75,8 +59,7 @@ class service final : public echo::Echo::Service {
     all_->users.get(key).or_throw();
     if (all_->caches.stats().forwarded != forwarded_before)
       response->mutable_text()->append("cache ");
-    if (all_->carts.read(key, "", {.timeout = 1min}).or_throw() != cluster_.name())
-      response->mutable_text()->append("tenants");
+    if (all_->holder_of_job(key) != cluster_.name()) response->mutable_text()->append("ownership");
     return grpc::Status::OK;
   } catch (const std::exception& error) {
     return {grpc::StatusCode::INTERNAL, error.what()};
@@ -94,7 +77,6 @@ class service final : public echo::Echo::Service {
     text += " client=" + name_of(table.owner(key));
     text += " users=" + all_.value().users.owner(key).value_or("");
     text += " orders=" + all_->orders.owner(key).value_or("");
-    text += " tenants=" + all_->carts.read(key, "", {.timeout = 1min}).or_throw();
     text += " jobs=" + all_->holder_of_job(key);
     response->set_member(name_of(cluster_.owner(key)));
     response->set_text(text);

@@ -64,7 +64,7 @@ def disagreements():
         if key in KEYS[:5]:
             found["command"] = lifering("owner", key)
         first_with_components = next(name for name in found.pop("ranking") if name in with_components)
-        expected = {**dict.fromkeys(found, owner), **dict.fromkeys(["users", "orders", "tenants", "jobs"], first_with_components),
+        expected = {**dict.fromkeys(found, owner), **dict.fromkeys(["users", "orders", "jobs"], first_with_components),
                     "further hops": ""}
         if found != expected:
             yield f"{key}: expected {expected}, found {found}"

@@ -1,5 +1,5 @@
 // Services pass on the remaining time of a request, so every function with a timeout must accept
-// one that has expired and one that is unlimited. tests/tenants checks the tenants' functions.
+// one that has expired and one that is unlimited.
 #include <future>
 #include <lifering/cache.hpp>
 #include <lifering/cluster/messenger.hpp>

@@ -293,7 +293,6 @@ TEST_CASE_METHOD(two_members, "with ownership, a key that the balancer moves get
 
 TEST_CASE_METHOD(two_members, "a member that may not hold keys accepts no tenants",
                  "[balancer][long]") {
-  ownership keys(b, std::make_shared<testing::memory_lease_store>(), {}, {.lease = 2s});
   const balancer loads(b, {.interval = 50ms});
   const auto takes_part = [&](bool expected) {
     const question req{std::string(balancer_detail::topic), "", {"b"}};
@@ -302,8 +301,12 @@ TEST_CASE_METHOD(two_members, "a member that may not hold keys accepts no tenant
     return reply.accepts_offers == expected && reply.is_representative == expected;
   };
   CHECK(testing::eventually([&] { return takes_part(true); }, 120s));
-  keys.abstain(true);
+  const auto store = std::make_shared<testing::memory_lease_store>();
+  store->stop();
+  const ownership keys(b, store, {}, {.lease = 2s});
   CHECK(testing::eventually([&] { return takes_part(false); }, 120s));
+  store->start();
+  CHECK(testing::eventually([&] { return takes_part(true); }, 120s));
 }
 #endif
 

@@ -3,7 +3,6 @@
 lifering_test(base
   SOURCES
     allow_list_test.cpp
-    cpus_test.cpp
     endpoint_test.cpp
     error_test.cpp
     integer_log_test.cpp

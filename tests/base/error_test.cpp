@@ -14,7 +14,7 @@ using namespace lifering;
 
 TEST_CASE("every error code has a distinct message", "[base]") {
   std::set<std::string> messages;
-  const int last = static_cast<int>(errc::undecodable_state);
+  const int last = static_cast<int>(errc::wrong_transport);
   for (int value = 1; value <= last; ++value) {
     const std::error_code code = static_cast<errc>(value);
     CAPTURE(value);
@@ -58,13 +58,13 @@ TEST_CASE("an error code compares equal to its equivalent std::errc condition", 
 
 TEST_CASE("may_have_taken_effect() is false only for errors that mean that the call was rejected",
           "[base]") {
-  for (const errc code : {errc::empty_key, errc::idempotency_key_reused, errc::busy,
-                          errc::would_deadlock, errc::unknown_member, errc::not_listening}) {
+  for (const errc code : {errc::empty_key, errc::not_found, errc::busy, errc::would_deadlock,
+                          errc::unknown_member, errc::not_listening}) {
     CAPTURE(code);
     CHECK_FALSE(may_have_taken_effect(code));
   }
   for (const errc code : {errc::timed_out, errc::canceled, errc::unreachable, errc::stopped,
-                          errc::not_found, errc::no_seed_responded, errc::keys_lost}) {
+                          errc::pin_conflict, errc::no_seed_responded, errc::keys_lost}) {
     CAPTURE(code);
     CHECK(may_have_taken_effect(code));
   }

@@ -1,7 +1,7 @@
 // Measures what depends on the number of shards, on five members in one process on loopback, with
-// 200,000 cache entries, 10,000 tenants, or both. Compare the output for two numbers of shards.
+// 200,000 cache entries, 10,000 held keys, or both. Compare the output for two numbers of shards.
 //
-//     bench_shards cache|tenants|both [SEGMENT_BITS]
+//     bench_shards cache|ownership|both [SEGMENT_BITS]
 #include <malloc.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -13,8 +13,7 @@
 #include <ctime>
 #include <deque>
 #include <lifering/cache.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/testing.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <thread>
 
@@ -24,20 +23,6 @@ using namespace lifering;
 using namespace std::chrono_literals;
 using key_list = std::vector<std::string>;
 
-/// Responds to every request with the name of its holder.
-struct probe final : tenant {
-  explicit probe(std::string member) : holder(std::move(member)) {}
-  result<std::string> change(std::string_view request) override {
-    ++changes;
-    return read(request);
-  }
-  result<std::string> read(std::string_view) const override { return holder; }
-  std::string encode() const override { return std::to_string(changes); }
-
-  std::string holder;
-  int changes = 0;
-};
-
 struct service {
   explicit service(const options& given) : member(given) { member.start(); }
 
@@ -45,7 +30,7 @@ struct service {
   std::shared_ptr<testing::memory_lease_store> leases;
   std::optional<cache_node> node;
   std::optional<cache> values;
-  std::optional<tenants> probes;
+  std::optional<ownership> keys;
 };
 
 struct deployment {
@@ -66,9 +51,7 @@ struct deployment {
           cache_options{.near_time = 0ms});
       static_cast<void>(added.node->wait_balanced(0ms));
     }
-    if (!has_tenants) return;
-    added.probes.emplace(added.member, added.leases, states,
-                         [name = given.name](auto&&...) { return std::make_unique<probe>(name); });
+    if (has_ownership) added.keys.emplace(added.member, added.leases, ownership_handlers{});
   }
 
   /// Waits until the first `count` members have divided all shards among themselves.
@@ -78,8 +61,8 @@ struct deployment {
         const cache_node_stats cached = each.node->stats();
         if (!cached.balanced || cached.nodes != count || cached.shards_owned == 0) return false;
       }
-      if (!each.probes) return true;
-      const ownership_status held = each.probes->status().ownership;
+      if (!each.keys) return true;
+      const ownership_status held = each.keys->status();
       return held.balanced && held.members == count && held.shards > 0;
     };
     while (!std::all_of(members.begin(), members.begin() + static_cast<int>(count), is_balanced))
@@ -87,11 +70,10 @@ struct deployment {
   }
 
   bool has_cache;
-  bool has_tenants;
+  bool has_ownership;
   placement_options placement{};
   std::shared_ptr<testing::memory_lease_store> leases =
       std::make_shared<testing::memory_lease_store>();
-  std::shared_ptr<state_store> states = std::make_shared<testing::memory_state_store>();
   std::string seed{};
   int started = 0;
   std::deque<service> members{};
@@ -144,18 +126,17 @@ void measure_cache(service& at) {
       "hit on cluster.owner()", keys, [&](auto& key) { return at.member.owns(key); }, get);
 }
 
-void measure_tenants(service& at) {
+void measure_ownership(deployment& all) {
   const key_list keys = numbered_keys(10'000);
-  const auto read = [&](const std::string& key) { return at.probes->read(key, "").or_throw(); };
-  const auto change = [&](const std::string& key) { at.probes->change(key, "").or_throw(); };
-  const auto is_local = [&](const std::string& key) { return read(key) == at.member.name(); };
-  std::ranges::for_each(keys, change);
-  measure_requests("local read", keys, is_local, read);
-  measure_requests("local change", keys, is_local, change);
-  measure_requests("remote read", keys, std::not_fn(is_local), read);
-  measure_requests("remote change", keys, std::not_fn(is_local), change);
-  measure_requests(
-      "read on cluster.owner()", keys, [&](auto& key) { return at.member.owns(key); }, read);
+  for (service& each : all.members)  // Only the holder acquires a key.
+    for (const std::string& key : keys)
+      each.keys->enter(key).or_throw();
+  service& at = all.members[0];
+  const auto enter = [&](const std::string& key) {
+    return static_cast<bool>(at.keys->enter(key).or_throw().guard);
+  };
+  measure_requests("enter() on the holder", keys, enter, enter);
+  measure_requests("enter() on another member", keys, std::not_fn(enter), enter);
 }
 
 void measure_changes(deployment& all) {
@@ -175,7 +156,7 @@ void measure_changes(deployment& all) {
 }
 
 /// The last member stops without releasing its lease, as if it had crashed.
-void measure_failover_of_tenants(deployment& all) {
+void measure_failover_of_ownership(deployment& all) {
   measure_once("failover", [&] {
     all.members.back().leases->stop();
     all.members.back().member.stop();
@@ -207,9 +188,9 @@ void measure_failover_of_cache(deployment& all, char** argv) {
 
 int main(int argc, char** argv) {
   const std::string mode = argc > 1 ? argv[1] : "";
-  deployment all{mode == "cache" || mode == "both", mode == "tenants" || mode == "both"};
-  if (!all.has_cache && !all.has_tenants) {
-    std::fputs("usage: bench_shards cache|tenants|both [SEGMENT_BITS]\n", stderr);
+  deployment all{mode == "cache" || mode == "both", mode == "ownership" || mode == "both"};
+  if (!all.has_cache && !all.has_ownership) {
+    std::fputs("usage: bench_shards cache|ownership|both [SEGMENT_BITS]\n", stderr);
     return 2;
   }
   if (argc > 2)
@@ -230,7 +211,7 @@ int main(int argc, char** argv) {
               static_cast<double>(heap.uordblks + heap.hblkhd) / 5 / (1 << 20));
   measure_once("idle", [] { std::this_thread::sleep_for(4s); });
   if (all.has_cache) measure_cache(all.members[0]);
-  if (all.has_tenants) measure_tenants(all.members[0]);
+  if (all.has_ownership) measure_ownership(all);
   measure_changes(all);
-  all.has_tenants ? measure_failover_of_tenants(all) : measure_failover_of_cache(all, argv);
+  all.has_ownership ? measure_failover_of_ownership(all) : measure_failover_of_cache(all, argv);
 }

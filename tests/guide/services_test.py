@@ -123,7 +123,7 @@ def follow_in_readers_directory():
 
 
 def main():
-    for program in "curl", "sqlite3", "/usr/sbin/haproxy":
+    for program in "curl", "/usr/sbin/haproxy":
         if program in PAGE.read_text() and not shutil.which(program):
             sys.exit(f"SKIPPED: {program} is not installed")
 

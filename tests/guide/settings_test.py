@@ -9,7 +9,6 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # For each group of settings, the headers and the structs that it covers.
 GROUPS = {
     "options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
-    "tenants_options": [("tenants", "tenants_options")],
     "ownership_options": [("ownership", "ownership_options")],
     "cache_node_options": [("cache/options", "cache_node_options")],
     "cache_options": [("cache/options", "cache_options")],

@@ -39,7 +39,6 @@ class Example:
 
 
 EXAMPLES = [
-    Example("counter", f"example 127.0.0.1:7946 {PEER_ADDRESS} 8080 .", cluster="counter"),
     Example("greeter", "3", cluster="tutorial", port=8003),
     Example("grpc_greeter", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="greeters", port=50051),
     Example("pins"),

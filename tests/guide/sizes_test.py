@@ -4,7 +4,6 @@ import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 COMPONENTS = {
-    "tenants": ["lib/tenants", "include/lifering/tenants*"],
     "ownership": ["lib/ownership", "lib/stores", "include/lifering/ownership*"],
     "cache": ["lib/cache", "include/lifering/cache*"],
     "balancer": ["lib/balancer", "include/lifering/balancer*"],

@@ -2,7 +2,7 @@
 # more, from their images.
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
-if(NOT LIFERING_PYTHON OR NOT TARGET lifering-cli OR NOT TARGET lifering-cache-server OR NOT LIFERING_CONTROL OR NOT TARGET lifering::tenants
+if(NOT LIFERING_PYTHON OR NOT TARGET lifering-cli OR NOT TARGET lifering-cache-server OR NOT LIFERING_CONTROL OR NOT TARGET lifering::ownership
     OR LIFERING_SANITIZE)
   message(STATUS "Skipping the examples/deploy tests: requires Python and all of lifering, without sanitizers")
   return()
@@ -27,7 +27,7 @@ if(TARGET shop)
   pods_test(shop kubernetes-shop.yaml shop)
 endif()
 
-lifering_program(all_components SOURCES all_components.cpp LINKS lifering::balancer lifering::control lifering::tenants lifering::cache)
+lifering_program(all_components SOURCES all_components.cpp LINKS lifering::balancer lifering::control lifering::ownership lifering::cache)
 set(programs $<TARGET_FILE:all_components> $<TARGET_FILE:lifering-cache-server>)
 lifering_add_test(operations.monitoring COMMAND ${python} ${here}/monitoring_test.py ${programs} ${may_be_skipped})
 add_custom_target(metrics_page COMMAND ${python} ${here}/metrics_page.py ${programs} COMMENT "Renewing examples/guide/metrics.md")

@@ -10,8 +10,6 @@
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <string>
@@ -25,13 +23,13 @@ using namespace std::chrono_literals;
 struct instance {
   instance(const lifering::options& options, std::shared_ptr<lifering::lease_store> leases)
       : cluster(options),
-        tenants((cluster.start(), cluster), std::move(leases), {}, {.lease = 15s}),
+        keys((cluster.start(), cluster), std::move(leases), {}, {.lease = 15s}),
         balancer(cluster, {.interval = 200ms}),
         caches(cluster),
         users(caches, "users", [](const std::string& id) { return "the profile of " + id; }) {}
 
   lifering::cluster cluster;
-  lifering::ownership tenants;
+  lifering::ownership keys;
   lifering::balancer balancer;
   lifering::cache_node caches;
   lifering::cache users;
@@ -67,19 +65,15 @@ int main(int argc, char** argv) {
   options.seeds = {a.cluster.self().address.to_string()};
   instance b(options, leases->connect());
 
-  const lifering::tenants carts(a.cluster, leases->connect(),
-                                std::make_shared<lifering::testing::memory_state_store>(),
-                                [](auto&&...) { return nullptr; }, {.lease = 15s});
-
   while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
          !lifering::extension(a.cluster).claim({1}, true))
     std::this_thread::sleep_for(100ms);
 
   // While b drains, its guards keep the move of their shards waiting.
   for (;;) {
-    std::vector<decltype(b.tenants.enter(""))> guards;
+    std::vector<decltype(b.keys.enter(""))> guards;
     for (int key = 0; key < 10; ++key)
-      guards.push_back(b.tenants.enter("tenant-" + std::to_string(key), 200ms));
+      guards.push_back(b.keys.enter("tenant-" + std::to_string(key), 200ms));
     b.cluster.drain();
     serve_for_a_while(a);
     guards.clear();

@@ -57,10 +57,6 @@ SECTIONS = [
      "A member exports the following metrics if it uses the [ownership component](ownership.md). Each\n"
      "`ownership` object in the application has its own time series, and the `group` label contains the\n"
      "name of that object."),
-    ("Tenants", "lifering_tenants_",
-     "A member exports the following metrics if it uses the [tenants component](tenants.md). Each\n"
-     "`tenants` object in the application has its own time series. The tenants component is built on the\n"
-     "ownership component, so the member also exports the [ownership metrics](#ownership)."),
     ("Cache", "lifering_cache_",
      "A member exports the following metrics if it uses the [cache component](cache.md). The metrics have\n"
      "these labels:\n"
@@ -115,7 +111,6 @@ def start_members(cleanup, all_components, lifering_cache):
         for name, meaning, kind in re.findall(r"^# HELP (\w+) (.*)\n# TYPE \w+ (\w+)$", text, re.M):
             metrics.setdefault(name, Metric(kind, meaning))
         for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):
-            name = name if name in metrics else name.rpartition("_")[0]  # A series of a histogram has a suffix.
             metrics[name].labels |= label_names(labels)
         return text
 

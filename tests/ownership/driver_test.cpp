@@ -13,7 +13,7 @@
 #include "support/catch.hpp"
 #include "support/thrown_by.hpp"
 
-namespace lifering_test::tenants::driver {
+namespace lifering_test::holders::driver {
 namespace {
 
 bool eventually_holds(test_member& member, const std::string& key) {
@@ -478,4 +478,4 @@ TEST_CASE("the metrics match the counters in the status") {
 }
 
 }  // namespace
-}  // namespace lifering_test::tenants::driver
+}  // namespace lifering_test::holders::driver

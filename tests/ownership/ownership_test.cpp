@@ -13,7 +13,7 @@
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
-namespace lifering_test::tenants {
+namespace lifering_test::holders {
 namespace {
 
 TEST_CASE("leave() and await_agreement() wait for a key's guards and its release", "[long]") {
@@ -397,4 +397,4 @@ TEST_CASE("an invalid key returns an error instead of throwing, since it comes f
 }
 
 }  // namespace
-}  // namespace lifering_test::tenants
+}  // namespace lifering_test::holders

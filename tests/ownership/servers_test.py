@@ -291,6 +291,13 @@ class PostgresServers(PostgresTest):
         self.assertEqual(self.send("hold"), "ok")
         self.assertEqual(self.server.query("SELECT DISTINCT change FROM seen ORDER BY 1"), "DELETE on\nINSERT on\nUPDATE on")
 
+    def test_reports_a_commit_that_fails_after_the_statement_has_returned_its_rows(self):
+        self.await_response(self.send, "ok")
+        self.server.query("""CREATE FUNCTION fail_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not today'; END $$;
+            CREATE CONSTRAINT TRIGGER late AFTER INSERT ON lifering_leases INITIALLY DEFERRED
+              FOR EACH ROW EXECUTE FUNCTION fail_commit()""")
+        self.await_response(self.send, "not today")
+
     def test_reconnects_after_an_error(self):
         """As after a failover, only the connections from before are read-only."""
         self.await_response(self.send, "ok")

@@ -10,7 +10,7 @@
 #include "support/scratch.hpp"
 #include "support/thrown_by.hpp"
 
-namespace lifering_test::tenants::stores {
+namespace lifering_test::holders::stores {
 namespace {
 
 using lifering::lease_record;
@@ -261,4 +261,4 @@ TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
 }
 
 }  // namespace
-}  // namespace lifering_test::tenants::stores
+}  // namespace lifering_test::holders::stores

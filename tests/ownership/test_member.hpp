@@ -10,7 +10,7 @@
 
 #include "support/log_recorder.hpp"
 
-namespace lifering_test::tenants {
+namespace lifering_test::holders {
 
 using namespace std::chrono_literals;
 using lifering::errc;
@@ -78,4 +78,4 @@ struct test_member {
   std::optional<lifering::ownership> keys;
 };
 
-}  // namespace lifering_test::tenants
+}  // namespace lifering_test::holders

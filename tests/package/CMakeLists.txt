@@ -188,8 +188,8 @@ lifering_add_test(package.asio_check_can_fail LABELS release
 # --- The first command of the README ---
 
 # tests/release.sh also checks the demo's own build.
-if(TARGET lifering-agent AND TARGET counter)
+if(TARGET lifering-agent AND TARGET cache_member)
   lifering_add_test(demo LABELS process long
-    COMMAND ${CMAKE_COMMAND} -E env DEMO_PROGRAMS=$<TARGET_FILE_DIR:counter> bash ${PROJECT_SOURCE_DIR}/examples/demo.sh)
-  add_dependencies(all_tests lifering-agent counter)
+    COMMAND ${CMAKE_COMMAND} -E env DEMO_PROGRAMS=$<TARGET_FILE_DIR:cache_member> bash ${PROJECT_SOURCE_DIR}/examples/demo.sh)
+  add_dependencies(all_tests lifering-agent cache_member)
 endif()

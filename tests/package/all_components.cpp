@@ -8,9 +8,6 @@
 #include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
 #include <lifering/ownership/postgres.hpp>
-#include <lifering/tenants.hpp>
-#include <lifering/tenants/postgres.hpp>
-#include <lifering/tenants/sqlite.hpp>
 
 #if !defined(LIFERING_CACHE) || !defined(LIFERING_OWNERSHIP) || defined(ASIO_HEADER_ONLY)
 #error "A recipe must pass on the macros of the components, and none of Asio."
@@ -21,7 +18,7 @@ int main() {
   cluster.start();
   lifering::cache_node caches(cluster);
   lifering::cache doubles(caches, "doubles", [](const std::string& key) { return key + key; });
-  lifering::ownership tenants(cluster, lifering::file_lease_store("leases"), {});
+  lifering::ownership keys(cluster, lifering::file_lease_store("leases"), {});
   lifering::balancer balancer(cluster);
 
   bool all_hold = true;
@@ -30,7 +27,7 @@ int main() {
     all_hold = all_hold && holds;
   };
   check("the cache loads a key", doubles.get("a").or_throw() == "aa");
-  check("a key is held", !!tenants.enter("acme", std::chrono::minutes{1}).or_throw().guard);
+  check("a key is held", !!keys.enter("acme", std::chrono::minutes{1}).or_throw().guard);
   check("other placements are known", lifering::compat::is_name("maglev"));
   const std::string_view page = lifering::to_html();
   check("the status page has its scripts",
@@ -39,10 +36,6 @@ int main() {
         lifering::etcd_lease_store() && lifering::postgres_lease_store("host=127.0.0.1") &&
             lifering::kubernetes_lease_store(
                 {.server = "https://127.0.0.1:1", .lease_namespace = "default"}));
-  check("tenants checks its options",
-        lifering::tenants_options{.max_state_size = 1}.validate().has_value());
-  check("the state stores can be made", lifering::postgres_state_store("host=127.0.0.1") &&
-                                            lifering::sqlite_state_store("tenants.db"));
   cluster.leave().or_throw();
   return all_hold ? 0 : 1;
 }

@@ -18,5 +18,5 @@ expect() {
 expect 0 "Skipping lifering::control"
 expect 0 "Skipping lifering::control" # A cached default is not a request.
 expect 1 "LIFERING_CONTROL is ON" -D LIFERING_CONTROL=ON
-expect 0 "Skipping lifering::tenants" -D LIFERING_CONTROL=OFF -D LIFERING_OWNERSHIP=OFF
-expect 1 "LIFERING_TENANTS is ON" -D LIFERING_TENANTS=ON
+expect 0 "Skipping lifering::postgres" -D LIFERING_CONTROL=OFF -D LIFERING_OWNERSHIP=OFF
+expect 1 "LIFERING_POSTGRES is ON" -D LIFERING_POSTGRES=ON

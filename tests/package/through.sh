@@ -14,7 +14,7 @@ mkdir -p "$2/$tool"
 cd "$2/$tool"
 tools=$(realpath -m "../tools/$tool")
 jobs=${JOBS:-$(nproc)}
-components=(cache compat control etcd kubernetes ownership postgres sqlite tenants)
+components=(cache compat control etcd kubernetes ownership postgres)
 declare -A versions=([conan]=conan=2 [vcpkg]=vcpkg [bazel]=bazel=7.7.1) # Bazel 8 would download its rules for C++.
 
 skip() {
@@ -67,7 +67,6 @@ through_conan() {
   conan_package nlohmann_json 3.11.2 nlohmann_json nlohmann_json nlohmann_json::nlohmann_json
   conan_package protobuf 3.21.12 libprotobuf protobuf protobuf::libprotobuf protobuf
   conan_package spdlog 1.10.0 libspdlog spdlog spdlog::spdlog spdlog fmt
-  conan_package sqlite3 3.40.1 sqlite SQLite3 SQLite::SQLite3 sqlite3
   conan_package xxhash 0.8.1 libxxhash xxHash xxHash::xxhash
 
   local options=()
@@ -80,7 +79,7 @@ through_conan() {
 
 through_vcpkg() {
   export VCPKG_ROOT=$tools/share/vcpkg VCPKG_FORCE_SYSTEM_BINARIES=1 VCPKG_DISABLE_METRICS=1 VCPKG_MAX_CONCURRENCY=$jobs
-  for port in asio c-ares curl libmicrohttpd libpq libsodium nlohmann-json protobuf spdlog sqlite3 xxhash; do
+  for port in asio c-ares curl libmicrohttpd libpq libsodium nlohmann-json protobuf spdlog xxhash; do
     mkdir -p "system/$port"
     echo "{\"name\": \"$port\", \"version\": \"1.0\"}" >"system/$port/vcpkg.json"
     echo 'set(VCPKG_POLICY_EMPTY_PACKAGE enabled)' >"system/$port/portfile.cmake"
@@ -127,7 +126,6 @@ END
   ln -sf "$(command -v protoc)" system/protobuf/protoc
   echo "exports_files(['protoc'])" >>system/protobuf/BUILD
   bazel_library spdlog spdlog "-lspdlog -lfmt" "defines = ['SPDLOG_COMPILED_LIB', 'SPDLOG_FMT_EXTERNAL']"
-  bazel_library sqlite3 sqlite3 -lsqlite3
   bazel_library xxhash xxhash
 
   # Bazel itself depends on these. It has the rules for C++ built in, and carries a copy of `platforms`.

@@ -8,9 +8,7 @@ vcpkg_check_features(OUT_FEATURE_OPTIONS feature_options FEATURES
   etcd LIFERING_ETCD
   kubernetes LIFERING_KUBERNETES
   ownership LIFERING_OWNERSHIP
-  postgres LIFERING_POSTGRES
-  sqlite LIFERING_SQLITE
-  tenants LIFERING_TENANTS)
+  postgres LIFERING_POSTGRES)
 
 vcpkg_cmake_configure(SOURCE_PATH "${SOURCE_PATH}"
   OPTIONS ${feature_options} -DLIFERING_BUILD_PROGRAMS=OFF -DLIFERING_BUILD_EXAMPLES=OFF)

@@ -4,9 +4,9 @@
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
 //
 // Traffic between members is then encrypted and authenticated, and replays are rejected. Gossip
-// uses XChaCha20-Poly1305. The cache and the tenants use ChaCha20-Poly1305, with separate keys for
-// each connection. The cluster id and `options::control` stay unencrypted. All members share the
-// key, so anyone who has it can impersonate any member.
+// uses XChaCha20-Poly1305. The cache uses ChaCha20-Poly1305, with separate keys for each
+// connection. The cluster id and `options::control` stay unencrypted. All members share the key, so
+// anyone who has it can impersonate any member.
 #pragma once
 
 #include <cstddef>
@@ -47,8 +47,8 @@ LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_vi
 /// all keys decrypt. It is thread-safe. To rotate: add() the new key on every member, then use() it
 /// everywhere, then remove() the old one.
 ///
-/// For gossip, a change applies from the next packet on. The cache and the tenants close the
-/// affected connections within about a second, and reconnect.
+/// For gossip, a change applies from the next packet on. The cache closes the affected connections
+/// within about a second, and reconnects.
 ///
 /// Keys are kept out of core dumps and, where possible, swap, and are wiped after use. Messages
 /// show only a key's id, 16 hexadecimal digits of its hash.

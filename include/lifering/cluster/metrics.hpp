@@ -16,7 +16,7 @@
 
 namespace lifering {
 
-/// One counter or gauge of monitor::stats(), or one series of a histogram.
+/// One counter or gauge of monitor::stats().
 ///
 /// The metric `dropped` counts rejected input by the label `reason`:
 ///   - foreign traffic: `not_ours` (another protocol), `wrong_cluster`, and for addresses outside
@@ -40,9 +40,6 @@ struct metric {
   std::vector<std::pair<std::string, std::string>> labels{};
   bool counter = true;  ///< True if the value only grows, false for a gauge.
   double value = 0;     ///< The value. Times are in seconds.
-  /// True for a series of a Prometheus histogram. `name` then ends in `_bucket`, `_count` or
-  /// `_sum`.
-  bool histogram = false;
 
   /// The value of the label with that name, or an empty text if there is none.
   LIFERING_API std::string_view label(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;

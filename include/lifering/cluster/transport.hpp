@@ -174,10 +174,9 @@ class LIFERING_API transport {
   /// on a new stream, which bypasses a stalled connection.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// Creates a transport for another port of the same member. Each cache_node or `tenants` object
-  /// calls this from its constructor, on any thread. The component then passes its preferred
-  /// address to open() of the new transport, where port 0 means any free port. The component sends
-  /// no datagrams.
+  /// Creates a transport for another port of the same member. Each cache_node calls this from its
+  /// constructor, on any thread. The component then passes its preferred address to open() of the
+  /// new transport, where port 0 means any free port. The component sends no datagrams.
   ///
   /// If you return null, the component uses plain TCP sockets. However, if `authenticates_peers` is
   /// set, this fallback is not allowed, and the component's constructor throws

@@ -47,8 +47,8 @@ struct component_report {
   /// but delays neither readiness nor a drain.
   bool degraded = false;
 
-  /// `summary` describes a problem that needs attention, but concerns only part of the data, such
-  /// as one tenant. The member stays healthy, so that a rollout can deliver the fix.
+  /// `summary` describes a problem that needs attention, such as too few members for the cache's
+  /// replicas. The member stays healthy, so that a rollout can deliver the fix.
   bool warning = false;
 
   /// The component holds keys under a lease from an external store, so the member is ready even if

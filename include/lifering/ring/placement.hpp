@@ -103,8 +103,8 @@ struct LIFERING_API placement_options {
   /// segments for each node; the default suits up to 300 nodes. A segment normally takes 2 bytes.
   /// Changing the value moves almost all keys.
   ///
-  /// The cache, ownership and tenants use each segment as a *shard*, whose keys move together. They
-  /// require `slots` with the default `hash`, and a value of at most 16.
+  /// The cache and ownership use each segment as a *shard*, whose keys move together. They require
+  /// `slots` with the default `hash`, and a value of at most 16.
   std::uint32_t segment_bits = 14;
 
   /// A custom hash function for keys, and for the points' `label` texts with `classic` and `mixed`.

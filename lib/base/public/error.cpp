@@ -58,9 +58,6 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::too_many_rings, "this member has reached the maximum number of service rings"},
     {errc::keys_lost,
      "the member left the cluster, but failed to persist the state of some keys before leaving"},
-    {errc::idempotency_key_reused, "the idempotency key was used for a different request"},
-    {errc::internal_error, "internal error in a tenant's function"},
-    {errc::undecodable_state, "the tenant's stored state could not be decoded"},
 };
 
 /// The standard condition to which a code is equivalent. <lifering/error.hpp> has the same table.
@@ -72,7 +69,6 @@ std::errc condition_of(errc code) {
     case zone_too_long: case service_too_long: case metadata_too_large: case message_too_large:
     case invalid_address: case invalid_seed: case invalid_weight: case invalid_option:
     case invalid_placement: case too_many_points: case empty_key: case invalid_claim:
-    case idempotency_key_reused:
       return std::errc::invalid_argument;
     case not_found: case unknown_member: case unknown_node:
       return std::errc::no_such_file_or_directory;
@@ -101,7 +97,7 @@ std::errc condition_of(errc code) {
       return std::errc::protocol_error;
     case would_deadlock:
       return std::errc::resource_deadlock_would_occur;
-    case keys_lost: case internal_error: case undecodable_state:
+    case keys_lost:
       break;
   }
   // clang-format on
@@ -145,12 +141,11 @@ const std::error_category& error_category() noexcept {
 }
 
 bool may_have_taken_effect(std::error_code error) noexcept {
-  // `not_found` and `pin_conflict` are not listed. The first can mean that a tenant's write was
-  // applied and its response is gone, and the second that a pin was set and then overridden.
+  // `pin_conflict` is not listed, because it can mean that a pin was set and then overridden.
   constexpr errc rejections[]{errc::duplicate_node,  errc::unknown_node,    errc::unknown_member,
                               errc::not_started,     errc::already_started, errc::busy,
                               errc::would_deadlock,  errc::address_in_use,  errc::not_listening,
-                              errc::too_many_claims, errc::too_many_rings,  errc::internal_error};
+                              errc::too_many_claims, errc::too_many_rings,  errc::not_found};
   if (error.category() != error_category()) return true;
   return error != std::errc::invalid_argument &&
          std::ranges::count(rejections, static_cast<errc>(error.value())) == 0;

@@ -4,7 +4,6 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
-#include <cstdint>
 #include <deque>
 #include <functional>
 #include <list>
@@ -20,15 +19,13 @@
 namespace lifering::base {
 
 /// Runs each task immediately, on an idle thread or on a new one, so a task that hangs never delays
-/// another. By default the pool has no size limit, and the caller must limit its tasks. Idle
-/// threads end after a while, but one always remains. The threads have the signal mask of the
-/// thread that constructed the pool. Thread-safe.
+/// another. The pool has no size limit, and the caller must limit its tasks. Idle threads end after
+/// a while, but one always remains. The threads have the signal mask of the thread that constructed
+/// the pool. Thread-safe.
 class thread_pool {
  public:
-  /// Starts the first thread, and throws std::system_error if that fails. While `max_threads` are
-  /// busy, further tasks wait in order.
-  explicit thread_pool(std::string name, std::size_t max_threads = SIZE_MAX)
-      : state_(std::make_shared<state>(std::move(name), max_threads)) {
+  /// Starts the first thread, and throws std::system_error if that fails.
+  explicit thread_pool(std::string name) : state_(std::make_shared<state>(std::move(name))) {
     const unique_lock lock(state_->mutex_);
     state_->add_thread();
   }
@@ -63,8 +60,7 @@ class thread_pool {
  private:
   /// The threads share the ownership of this state, because a hung task may outlive the pool.
   struct state : std::enable_shared_from_this<state> {
-    state(std::string name, std::size_t max_threads)
-        : name_(std::move(name)), max_threads_(max_threads) {}
+    explicit state(std::string name) : name_(std::move(name)) {}
 
     /// An idle thread ends after this time, unless it is the last one.
     static constexpr std::chrono::seconds max_idle_time{10};
@@ -78,7 +74,6 @@ class thread_pool {
     // the same if it finds more tasks waiting, so a burst of quick tasks needs few threads.
     void wake_or_add_thread() LIFERING_REQUIRES(mutex_) {
       if (idle_threads_ > 0) return has_task_.notify_one();
-      if (threads_.size() >= max_threads_) return;
       try {
         add_thread();
       } catch (const std::system_error&) {
@@ -119,7 +114,6 @@ class thread_pool {
     }
 
     const std::string name_;
-    const std::size_t max_threads_;
     const signal_mask mask_ = signal_mask::of_this_thread();
     mutex mutex_;
     std::condition_variable has_task_;

@@ -242,15 +242,10 @@ std::string to_prometheus(std::span<const metric> metrics, std::string_view labe
   std::string text;
   std::string previous;
   for (const metric& sample : metrics) {
-    const std::string name =
-        "lifering_" + sample.name + (sample.counter && !sample.histogram ? "_total" : "");
-    const std::string family = sample.histogram ? name.substr(0, name.rfind('_')) : name;
-    if (std::exchange(previous, family) != family) {
-      const char* const type = sample.histogram ? "histogram"
-                               : sample.counter ? "counter"
-                                                : "gauge";
-      text += "# HELP " + family + ' ' + escaped(sample.help, false) + '\n';
-      text += "# TYPE " + family + ' ' + type + '\n';
+    const std::string name = "lifering_" + sample.name + (sample.counter ? "_total" : "");
+    if (std::exchange(previous, name) != name) {
+      text += "# HELP " + name + ' ' + escaped(sample.help, false) + '\n';
+      text += "# TYPE " + name + (sample.counter ? " counter\n" : " gauge\n");
     }
     text += name + labels_and_value(sample, labels) + '\n';
   }

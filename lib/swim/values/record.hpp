@@ -21,8 +21,8 @@ inline constexpr std::size_t max_zone = 64;
 /// The limit for a service address, and for each name and each address in `services`.
 inline constexpr std::size_t max_service = 255;
 /// The limit for all names and addresses in `services` together, counting 2 more bytes for each
-/// pair. That leaves room for three groups of tenants, and keeps the number of pairs below 256,
-/// which the ring table requires.
+/// pair. That leaves room for several components, and keeps the number of pairs below 256, which
+/// the ring table requires.
 inline constexpr std::size_t max_services = 750;
 inline constexpr std::size_t max_metadata = 512;
 /// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or

@@ -173,18 +173,6 @@ TEST_CASE("line feeds, quotes and backslashes are escaped in the Prometheus outp
         "odd{key=\"%1F ~%7F%25%FF\"} 0");
 }
 
-TEST_CASE("the series of a histogram share one description", "[metrics]") {
-  const std::vector<metric> samples{{"wait_bucket", "Waits.", {{"le", "+Inf"}}, true, 2, true},
-                                    {"wait_count", "Waits.", {}, true, 2, true},
-                                    {"wait_sum", "Waits.", {}, true, 0.5, true}};
-  CHECK(to_prometheus(samples) ==
-        "# HELP lifering_wait Waits.\n"
-        "# TYPE lifering_wait histogram\n"
-        "lifering_wait_bucket{le=\"+Inf\"} 2\n"
-        "lifering_wait_count 2\n"
-        "lifering_wait_sum 0.5\n");
-}
-
 TEST_CASE("the ring gauges report the ring's nodes, points, version, size and fingerprint",
           "[metrics]") {
   lifering::hash_ring source(lifering::placement_options::slots(4));
