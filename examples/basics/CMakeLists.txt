@@ -21,6 +21,11 @@ if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
 endif()
 
+# affinity.md
+if(TARGET lifering::cache)
+  guide_program(zone_local LINKS lifering::cache)
+endif()
+
 # deploying.md
 guide_program(encrypted)
 

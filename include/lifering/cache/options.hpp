@@ -11,8 +11,7 @@
 
 namespace lifering {
 
-/// The options of a cache_node. All members must have the same `name`. A rolling restart can change
-/// the other options.
+/// The options of a cache_node. A rolling restart can change all of them except `name`.
 struct LIFERING_API cache_node_options {
   /// The memory for the entries of all caches on this member, in bytes, at least 64 KiB. Local
   /// copies of other members' values can use up to one eighth more; see `cache_options::near_time`.
@@ -24,6 +23,9 @@ struct LIFERING_API cache_node_options {
   /// The name of the cache's service ring, 1 to 64 bytes. The node adds entries to
   /// member::services, which count against its size limit: about 50 bytes plus twice the length of
   /// the name.
+  ///
+  /// Nodes with the same name share their entries. Nodes with different names, such as one name for
+  /// each zone, form independent caches: each loads its own values, and remove() affects only one.
   std::string name = "cache";
 
   /// The `IP:PORT` for TCP connections from other cache nodes. `options::allow` also applies to
