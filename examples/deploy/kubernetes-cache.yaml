@@ -120,7 +120,7 @@ spec:
           # The member keeps serving until the Service has stopped sending it new connections.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
-          # No CPU limit: a throttled member misses probes.
+          # Before you add a CPU limit, see "CPU limits" in guide/deploying.md.
           # The process can use up to twice the value of --memory.
           resources:
             requests: {cpu: 500m, memory: 576Mi}

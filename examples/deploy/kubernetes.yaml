@@ -94,7 +94,7 @@ spec:
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
-          # No CPU limit: a throttled member misses probes.
+          # Before you add a CPU limit, see "CPU limits" in guide/deploying.md.
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 128Mi}

@@ -68,6 +68,16 @@ class Manifests(unittest.TestCase):
         for name in WORKLOADS:
             self.create(first_pod(self.objects[name]), "all")
 
+    def test_each_stateful_set_can_become_a_deployment_as_the_guide_describes(self):
+        self.make_namespace("deployments")
+        for name in WORKLOADS:
+            (workload,) = copy.deepcopy(of_kind(self.objects[name], "StatefulSet"))
+            workload["kind"] = "Deployment"
+            self.assertIn("unknown field", self.server.create(workload, "deployments")[1])
+            del workload["spec"]["serviceName"], workload["spec"]["podManagementPolicy"]
+            workload["spec"]["strategy"] = {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}
+            self.create(workload, "deployments")
+
     def test_the_server_rejects_an_insecure_pod_and_a_misspelled_field(self):
         self.make_namespace("wrong")
         pod = first_pod(self.objects["kubernetes.yaml"])
