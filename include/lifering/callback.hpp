@@ -18,7 +18,7 @@
 //
 // The callback form throws the same exceptions as the blocking form, and then does not call the
 // callback. An exception from a callback reaches the caller if it runs inside the call, and is
-// otherwise logged. In a ring_client, it terminates the process instead.
+// otherwise logged.
 #pragma once
 
 #include <lifering/detail/config.hpp>

@@ -72,11 +72,9 @@ class LIFERING_API handler {
   ~handler();
 
   /// Handles one request and reports any error in the response. Thread-safe. GET /ready and
-  /// GET /metrics never block, unless the query has the parameter `wait`. For other routes, the
-  /// callback overload starts a thread. It responds with 503 if 64 such threads are running or the
-  /// call is canceled. The destructor waits for requests in progress, including those from peers.
+  /// GET /metrics never block, unless the query has the parameter `wait`. Other routes can block,
+  /// so don't handle them on an event loop's thread. The destructor waits for requests from peers.
   response operator()(const request& req) const;
-  pending_call operator()(request req, callback<response> done) const;
 
  private:
   std::unique_ptr<context> context_;

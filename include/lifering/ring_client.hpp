@@ -22,7 +22,6 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
-#include <lifering/callback.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
@@ -135,10 +134,8 @@ class LIFERING_API ring_client {
   table_view ring() const noexcept;
 
   /// Waits for the first table. On timeout, returns last_error(), or timed_out if no attempt has
-  /// completed. The client keeps retrying.
+  /// completed. The client keeps retrying. On an event loop, check with a timeout of 0.
   result<> wait_for_table(std::chrono::milliseconds timeout) const;
-  /// The callback form of wait_for_table(). The callback must not throw.
-  pending_call wait_for_table(std::chrono::milliseconds timeout, callback<result<>> done) const;
 
   /// The time since a member last sent or confirmed the table, normally at most about `heartbeat`.
   /// It is milliseconds::max() before the first table. Takes no lock.

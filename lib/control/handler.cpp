@@ -2,7 +2,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/threads/calls.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
@@ -104,40 +103,7 @@ response route_request(context& shared, const request& req) try {
 handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
 
 handler::~handler() {
-  if (context_->forks.is_forked_child()) {
-    base::leak_on_purpose(std::move(context_));
-    return;
-  }
-  // Reject new requests from now on, since a completion callback that is still running could make
-  // one during this destructor.
-  context_->is_closing = true;
-  std::call_once(context_->workers_started, [] {});
-  if (context_->workers) context_->workers->finish(0, std::chrono::years{10});
-  extension(context_->cluster).callbacks()->flush();
-}
-
-pending_call handler::operator()(request req, callback<response> done) const {
-  constexpr int max_busy_workers = 64;
-  context& shared = *context_;
-  const auto& thread = extension(shared.cluster).callbacks();
-  if (req.method != "POST" && (req.path == "/ready" || req.path == "/metrics") &&
-      !req.query.contains("wait"))
-    return base::complete_inline(thread, done, route_request(shared, req));
-  if (shared.is_closing)
-    return base::complete_inline(thread, done, error_response(503, "this member is stopping"));
-  std::call_once(shared.workers_started, [&shared] { shared.workers.emplace("lifering-http"); });
-  const auto start_worker = [&](std::shared_ptr<async_detail::completion<response>> call) {
-    if (++shared.busy_workers > max_busy_workers) {
-      --shared.busy_workers;
-      return call->complete(error_response(503, "too many pending requests; try again later"));
-    }
-    shared.workers->post([&shared, req = std::move(req), call] {
-      call->complete(route_request(shared, req));
-      --shared.busy_workers;
-    });
-  };
-  return base::complete_async(thread, done, start_worker,
-                              error_response(503, "the request was canceled"));
+  if (context_->forks.is_forked_child()) base::leak_on_purpose(std::move(context_));
 }
 
 response handler::operator()(const request& req) const {

@@ -2,13 +2,11 @@
 // to its function is in handler.cpp.
 #pragma once
 
-#include <atomic>
 #include <chrono>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/control.hpp>
 #include <lifering/detail/extension.hpp>
-#include <mutex>
 #include <optional>
 #include <set>
 #include <stdexcept>
@@ -17,7 +15,6 @@
 #include "base/system/fork.hpp"
 #include "base/text.hpp"
 #include "base/threads/mutex.hpp"
-#include "base/threads/thread_pool.hpp"
 #include "control/event_history.hpp"
 #include "control/health_monitor.hpp"
 #include "control/json.hpp"
@@ -44,14 +41,6 @@ struct context {
   /// The ring that would result if all members were serving. It is kept between requests, since
   /// changing a ring is much quicker than building one.
   std::optional<hash_ring> full_ring LIFERING_GUARDED_BY(full_ring_mutex);
-
-  // The thread pool for the asynchronous overload of handler::operator(), which takes a callback.
-  // The pool is started by the first such call.
-  std::once_flag workers_started;
-  /// Set by the handler's destructor; asynchronous requests are then rejected.
-  std::atomic<bool> is_closing{false};
-  std::atomic<int> busy_workers{0};  ///< How many requests are running on `workers`.
-  std::optional<base::thread_pool> workers;
 };
 
 /// A route throws this to end the request with an HTTP status and an error message.

@@ -1,5 +1,4 @@
 // The broad cases of ring_client, for the short run. client_test.cpp has all others.
-#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/ring_client.hpp>
@@ -33,9 +32,8 @@ struct two_members {
 TEST_CASE_METHOD(
     two_members,
     "a client sees a join, a pin and an address change, and fails over when its member leaves") {
-  std::promise<lifering::result<>> first_table;
   const ring_client client({.members = {directory / "a", directory / "b"}});
-  client.wait_for_table(patience, [&](lifering::result<> got) { first_table.set_value(got); });
+  CHECK_FALSE(client.wait_for_table(std::chrono::milliseconds(0)));
   const auto eventually_agrees_with = [&client](const lifering::cluster& member, std::size_t size) {
     return eventually([&] {
       const auto table = client.ring();
@@ -50,7 +48,7 @@ TEST_CASE_METHOD(
     });
   };
   a.start();
-  CHECK(first_table.get_future().get());
+  CHECK(client.wait_for_table(patience));
   CHECK(client.age() < patience);
   b.start();
   REQUIRE(eventually_agrees_with(b, 2));

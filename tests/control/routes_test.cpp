@@ -958,8 +958,7 @@ TEST_CASE("a drain with `wait` ends when the components have moved their data") 
   const auto drain = [](const char* timeout) {
     return lifering::control::request{"POST", "/drain", {{"wait", ""}, {"timeout_ms", timeout}}};
   };
-  std::future<lifering::control::response> pending_drain;
-  all.of_a(drain("600000"), into(pending_drain));
+  auto pending_drain = std::async(std::launch::async, [&] { return all.of_a(drain("600000")); });
   CHECK(all.eventually_contains(drain("300"),
                                 "this member's data migration has not finished (jobs: 2 keys)"));
   CHECK(pending_drain.wait_for(0s) == std::future_status::timeout);
@@ -1036,38 +1035,6 @@ TEST_CASE("an invalid request gets a specific status and error message, and chan
     CHECK(got.status == std::get<1>(row));
   }
   CHECK(all.a.ring().size() == 3);
-}
-
-TEST_CASE(
-    "a handler rejects requests while 64 are pending, and accepts requests again afterwards") {
-  std::atomic<int> served = 0, rejected = 0;
-  const auto count = [&](const auto& got) { ++(got.status == 200 ? served : rejected); };
-  trio all;
-  {
-    const freezer frozen(all.a);
-    for (int i = 0; i < 200; ++i)
-      all.of_a({"POST", "/drain"}, count);
-    CHECK(eventually([&] { return rejected == 200 - 64; }));
-  }
-  REQUIRE(eventually([&] { return served == 64; }));
-  CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));
-}
-
-TEST_CASE(
-    "a control handler's destructor waits for running callbacks, and rejects new requests from "
-    "them") {
-  std::atomic<bool> is_rejected = false;
-  const auto note = [&](const auto& got) {
-    if (got.body.find("this member is stopping") != got.body.npos) is_rejected = true;
-  };
-  trio all;
-  {
-    const lifering::control::handler routes(all.c);
-    routes({"GET", "/ring"}, [&](const auto&) {
-      eventually([&] { return routes({"GET", "/ring"}, note), is_rejected.load(); });
-    });
-  }
-  CHECK(is_rejected);
 }
 
 }  // namespace

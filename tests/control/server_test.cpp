@@ -441,30 +441,6 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
   lifering::extension(member).detach(slow);
 }
 
-TEST_CASE(
-    "an asynchronous control request doesn't block even if the member hangs, and can be canceled") {
-  std::promise<int> drained, canceled;
-  lifering::cluster member(controlled(""));
-  const control::handler handle(member);
-  member.start();
-  std::atomic<int> responses = 0;
-  for (const char* path : {"/metrics", "/ready"})
-    handle({"GET", path}, [&](const control::response&) { ++responses; });
-  CHECK(responses == 2);
-  {
-    const freezer frozen(member);
-    handle({"POST", "/drain"},
-           [&](const control::response& response) { drained.set_value(response.status); });
-    const auto note = [&](const control::response& response) {
-      canceled.set_value(response.status);
-    };
-    handle({"POST", "/drain"}, note).cancel();
-    CHECK(canceled.get_future().get() == 503);
-  }
-  CHECK(drained.get_future().get() == 200);
-  CHECK(member.self().phase == lifering::member_phase::draining);
-}
-
 TEST_CASE("destroying a member responds to pending requests with 503, and ends its event streams") {
   std::optional<lifering::cluster> member(controlled());
   member->start();
