@@ -44,8 +44,6 @@ if(TARGET lifering::cache)
   guide_program(shared_cache LINKS lifering::cache)
 endif()
 
-lifering_program(hello_cluster SOURCES hello_cluster.cpp)
-
 if(LIFERING_COMPAT AND LIFERING_CONTROL)
   lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat lifering::control)
 endif()

@@ -11,7 +11,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 tree=${1:-$root/build/release}
-for program in lifering-agent hello_cluster; do
+for program in lifering-agent quick_start; do
   if [[ ! -x $tree/bin/$program ]]; then
     echo "no $tree/bin/$program; build it: cmake --preset release && cmake --build --preset release" >&2
     exit 2
@@ -41,7 +41,7 @@ def start(words, until_line):
     return sorted(times), sorted(processor)
 
 with tempfile.TemporaryDirectory() as work:
-    for program in ("hello_cluster", "lifering-agent"):
+    for program in ("quick_start", "lifering-agent"):
         copy = os.path.join(work, program)
         subprocess.run(["strip", "-o", copy, os.path.join(directory, program)], check=True)
         print(f"{program}, stripped: {os.path.getsize(copy) / 1e6:.2f} MB (bound: 6)")

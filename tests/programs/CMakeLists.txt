@@ -1,6 +1,6 @@
 # lifering-agent and the examples as separate processes.
 
-if(NOT TARGET lifering-agent OR NOT TARGET hello_cluster)
+if(NOT TARGET lifering-agent OR NOT LIFERING_BUILD_EXAMPLES)
   message(STATUS "Skipping the process tests: requires LIFERING_BUILD_PROGRAMS and LIFERING_BUILD_EXAMPLES")
   return()
 endif()
@@ -32,12 +32,11 @@ if(LIFERING_CONTROL)
   set(control_test control_test.cpp)
 endif()
 lifering_test(process
-  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
+  SOURCES agent_test.cpp conversation_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
     ${control_test}
   LINKS lifering_event_checks
   LABELS process long
   WAITS)
-runs_programs(process_test hello_cluster)
 target_compile_definitions(process_test PRIVATE $<$<BOOL:${LIFERING_CONTROL}>:LIFERING_CONTROL>)
 
 foreach(case Commands Flags Service)
