@@ -47,6 +47,7 @@ set(rules
   "lib/balancer/counter.hpp      : std impure value base balancer"
   "lib/balancer/messages.cpp     : std balancer protobuf"
   "lib/balancer                  : std value base balancer"
+  "lib/base/base64.hpp           : std sodium"
   "lib/base                      : std impure system value base spdlog"
   "lib/cache/store/key_hash.cpp  : std base cache_store sodium"
   "lib/cache/store               : std impure system value base cache_store"

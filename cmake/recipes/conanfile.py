@@ -15,7 +15,7 @@ COMPONENTS = {
     "compat": [],
     "control": ["libmicrohttpd::libmicrohttpd", "libsodium::libsodium", "protobuf::libprotobuf"],
     "ownership": [],
-    "etcd": ["ownership", "libcurl::libcurl"],
+    "etcd": ["ownership", "libcurl::libcurl", "libsodium::libsodium"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
     "postgres": ["ownership", "libpq::libpq"],
 }

@@ -3,6 +3,7 @@
 lifering_test(base
   SOURCES
     allow_list_test.cpp
+    base64_test.cpp
     endpoint_test.cpp
     error_test.cpp
     integer_log_test.cpp
@@ -19,4 +20,5 @@ lifering_test(base
     thread_test.cpp
     wide_test.cpp
   LAYERS base
+  LINKS lifering::sodium
   LABELS unit long)

@@ -2,40 +2,22 @@
 // VALUE". etcd's revisions can't serve as versions, because they repeat after a restore.
 #include <lifering/ownership/etcd.hpp>
 
+#include "base/base64.hpp"
 #include "base/system/replace_file.hpp"
 #include "ownership/stores/http_client.hpp"
 
 namespace lifering::ownership_detail {
 namespace {
 
+using base::to_base64;
 using nlohmann::json;
 using std::chrono::milliseconds;
 
-// The gateway encodes all keys and values in base64.
-
-constexpr std::string_view base64_digits =
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-std::string to_base64(std::string_view bytes) {
-  std::string text;
-  unsigned bits = 0, count = 0;
-  for (const char byte : bytes) {
-    bits = bits << 8 | static_cast<unsigned char>(byte);
-    for (count += 8; count >= 6; count -= 6)
-      text += base64_digits[bits >> (count - 6) & 63];
-  }
-  if (count > 0) text += base64_digits[bits << (6 - count) & 63];
-  return text.append((4 - text.size() % 4) % 4, '=');
-}
-
+/// The gateway encodes all keys and values in base64.
 std::string from_base64(const std::string& text) {
-  std::string bytes;
-  std::size_t bits = 0, count = 0;
-  for (const char digit : text.substr(0, text.find_first_not_of(base64_digits))) {
-    bits = bits << 6 | base64_digits.find(digit);
-    if (count += 6; count >= 8) bytes += static_cast<char>(bits >> (count -= 8));
-  }
-  return bytes;
+  if (auto bytes = base::from_base64(text)) return *std::move(bytes);
+  throw stores::store_error{errc::unreachable,
+                            "etcd: failed to parse the response: invalid base64"};
 }
 
 /// The conditions for a transaction that are true if the key has that version. The version is a

@@ -3,15 +3,17 @@
 #include <algorithm>
 #include <array>
 
+#include "base/base64.hpp"
 #include "protocol.hpp"
 
 namespace memcache {
 namespace {
 
+using lifering::base::from_base64;
+using lifering::base::to_base64;
+
 /// The size limit for the flag O, whose text the client chooses and the reply repeats.
 constexpr std::size_t max_opaque_size = 32;
-constexpr std::string_view base64_digits =
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// One meta command: its name in the protocol, what it does, and the flag letters that it allows.
 struct meta_syntax {
@@ -31,35 +33,6 @@ constexpr auto meta_syntaxes = std::to_array<meta_syntax>({{"mg", verb::get, "cf
 
 bool contains(std::string_view letters, char letter) {
   return letters.find(letter) != letters.npos;
-}
-
-/// Returns "" if the text is not base64.
-std::string from_base64(std::string_view text) {
-  if (text.size() % 4 != 0) return {};
-  for (int padding = 0; padding < 2 && text.ends_with('='); ++padding)
-    text.remove_suffix(1);
-  std::string bytes;
-  std::size_t bits = 0;
-  for (int count = 0; const char digit : text) {
-    if (!contains(base64_digits, digit)) return {};
-    bits = (bits << 6 | base64_digits.find(digit)) & 0xffff;
-    count += 6;
-    if (count >= 8) bytes += static_cast<char>(bits >> (count -= 8));
-  }
-  return bytes;
-}
-
-std::string to_base64(std::string_view bytes) {
-  std::string text;
-  unsigned bits = 0;
-  int count = 0;
-  for (const char byte : bytes) {
-    bits = (bits << 8 | static_cast<std::uint8_t>(byte)) & 0xffff;
-    for (count += 8; count >= 6;)
-      text += base64_digits[bits >> (count -= 6) & 63];
-  }
-  if (count != 0) text += base64_digits[bits << (6 - count) & 63];
-  return text.append((4 - text.size() % 4) % 4, '=');
 }
 
 /// Parses the flag M, which selects a variant of the command, such as append instead of set.
@@ -126,7 +99,7 @@ outcome read_flags(std::string_view rest, std::string_view allowed, command& par
     if (contains(reply_flags, flag[0]))
       parsed.meta->reply_flags.append(" ").append(flag[0] == 'O' ? flag : flag.substr(0, 1));
   }
-  if (parsed.meta->has_encoded_key && (parsed.key = from_base64(parsed.key)).empty())
+  if (parsed.meta->has_encoded_key && (parsed.key = from_base64(parsed.key).value_or("")).empty())
     return outcome::bad_key;
   if (parsed.name == verb::get && parsed.meta->sets_expiry) parsed.name = verb::gat;
   parsed.meta->checks_cas_id = contains(seen, 'C') && parsed.name == verb::erase;
