@@ -85,6 +85,7 @@ set(rules
   "lib/programs/cache            : std impure system public base net cache asio local programs"
   "lib/programs/common/command_line.cpp : std system value programs cli11"
   "lib/programs             : std impure system public asio local programs"
+  "examples/basics/log_to_spdlog.cpp : std public spdlog"
   "examples/services/tenant_service       : std impure system public local protobuf grpc"
   "examples/services/grpc_greeter         : std impure system public local protobuf grpc"
   "examples                      : std impure system public asio local"

@@ -15,6 +15,7 @@ if(LIFERING_CONTROL)
 endif()
 
 # building.md
+guide_program(log_to_spdlog LINKS lifering::spdlog)
 guide_program(service_test)
 
 if(TARGET lifering::ownership)
