@@ -6,7 +6,7 @@ const ignoredWords = new Set(
 
 // Reduces the forms of a word, such as "rotates" and "rotating", to one.
 function stem(word) {
-  return word.length > 3 ? word.replace(/(ing|ion|ed|es|e|s)$/, "") : word;
+  return word.length > 3 ? word.replace(/(ing|ion|(?<!e)ed|es|e|s)$/, "") : word;
 }
 
 function wordsOf(text) {
