@@ -65,7 +65,7 @@ set(rules
   "lib/ownership/driver.cpp       : std impure system public base ownership"
   "lib/ownership/driver.hpp       : std impure system public base ownership"
   "lib/ownership/stores          : std impure system public base ownership stores"
-  "lib/ownership/records.cpp     : std public base ownership"
+  "lib/ownership/records.cpp     : std public base ring ownership"
   "lib/ownership/tenure_data.hpp : std impure base"
   "lib/ownership/key_machine.hpp : std impure public base ownership"
   "lib/ownership                 : std value base ownership"

@@ -27,8 +27,9 @@ own_session::own_session(std::string member, std::uint64_t process, milliseconds
   acknowledged_.requested = shard_set(shard_bits);
 }
 
-lease_record own_session::write(offer offered, shard_set requested, std::uint64_t reached_count,
-                                time_point now, wall_time wall, base::rng& random) {
+lease_record own_session::write(offer offered, shard_set requested, bool abbreviates,
+                                std::uint64_t reached_count, time_point now, wall_time wall,
+                                base::rng& random) {
   // Each attempt to create our record uses a new name. An earlier attempt that the store applies
   // late then can't bring back a record that others have revoked.
   if (!exists()) {
@@ -43,6 +44,7 @@ lease_record own_session::write(offer offered, shard_set requested, std::uint64_
   sent_.age = std::chrono::duration_cast<milliseconds>(age(now));
   sent_.reached_count = reached_count;
   sent_.offered = std::move(offered);
+  sent_.requested_hash = abbreviates ? std::optional(hash_of(requested)) : std::nullopt;
   sent_.requested = std::move(requested);
   is_acknowledged_ = false;
   return {key_, version_, encode(sent_)};

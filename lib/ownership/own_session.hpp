@@ -25,8 +25,10 @@ class own_session {
   own_session(std::string member, std::uint64_t process, milliseconds lease, unsigned shard_bits);
 
   /// Returns the next write, which must be sent now. If there is no session, the write begins one.
-  lease_record write(offer offered, shard_set requested, std::uint64_t reached_count,
-                     time_point now, wall_time wall, base::rng& random);
+  /// With `abbreviates`, the record states only the hash of `requested`.
+  lease_record write(offer offered, shard_set requested, bool abbreviates,
+                     std::uint64_t reached_count, time_point now, wall_time wall,
+                     base::rng& random);
   /// Reports that the write sent at `sent` has succeeded, which extends our lease. It also forgets
   /// how slow earlier failed calls were, unless `lists_fail` indicates that listings of the store
   /// still fail, since they may need the longer timeout.

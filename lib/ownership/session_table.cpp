@@ -32,6 +32,13 @@ void drop_unfit(std::vector<const session*>& candidates, std::size_t min_left, a
   if (fit.size() >= min_left) candidates = std::move(fit);
 }
 
+/// Restores the shards of an abbreviated record, if `candidate` has the record's hash.
+void try_expand(session_record& record, shard_set candidate) {
+  if (!record.requested_hash || *record.requested_hash != hash_of(candidate)) return;
+  record.requested = std::move(candidate);
+  record.requested_hash.reset();
+}
+
 }  // namespace
 
 session_table::session_table(unsigned shard_bits)
@@ -48,6 +55,8 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
   if (known.version != found.version) {
     session_record record = decode_session(found.value)
                                 .value_or(session_record{.member = found.key, .lease = max_lease});
+    if (record.shard_bits == known.record.shard_bits)
+      try_expand(record, std::move(known.record.requested));
     has_changed = record.offered != known.record.offered;
     known = {found.key, found.version, std::move(record), now, false, known.has_reappeared};
   }
@@ -80,6 +89,7 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
     ended_.erase(ended_.begin());
 
   assign_targets(own_key);
+  expand_from_ring();
   collect_shard_requests(own_key);
   return found;
 }
@@ -122,6 +132,20 @@ void session_table::assign_targets(const std::string& own_key) {
   }
 }
 
+void session_table::expand_from_ring() {
+  std::map<const session*, shard_set> assigned;
+  for (const session* each : in_ring_) {
+    if (each->record.requested_hash) assigned.emplace(each, shard_set(shard_bits_));
+  }
+  if (assigned.empty()) return;
+  for (shard_id id = 0; id < locations_.size(); ++id) {
+    if (const auto found = assigned.find(locations_[id].target); found != assigned.end())
+      found->second.insert(id);
+  }
+  for (auto& [each, shards] : assigned)
+    try_expand(sessions_.at(each->key).record, std::move(shards));
+}
+
 void session_table::collect_shard_requests(const std::string& own_key) {
   requested_by_others_.clear();
   is_stable_ = true;
@@ -133,6 +157,13 @@ void session_table::collect_shard_requests(const std::string& own_key) {
       continue;
     }
     const bool is_ours = each.key == own_key;
+    // An unknown hash blocks every acquisition, but is no reason to release a shard to its member,
+    // or to forward requests to that member.
+    if (each.record.requested_hash) {
+      are_all_requested |= !is_ours;
+      is_stable_ = false;
+      continue;
+    }
     each.record.requested.for_each([&](shard_id id) {
       shard_location& location = locations_[id];
       if (!is_ours) requested_by_others_.insert(id);

@@ -23,7 +23,8 @@ using base::time_point;
 struct session {
   std::string key;      ///< The record's name in the store.
   std::string version;  ///< The record's version, which changes with every write.
-  /// For an unreadable record, `shard_bits` is 0 and `lease` is `max_lease`.
+  /// For an unreadable record, `shard_bits` is 0 and `lease` is `max_lease`. An abbreviated record
+  /// keeps its `requested_hash` only if we have not found the set with that hash.
   session_record record;
   time_point unchanged_since{};  ///< When the first response with this version arrived.
   bool is_overdue = false;  ///< The version was still the same when a renewal should have arrived.
@@ -88,8 +89,9 @@ class session_table {
   /// Whether our session is in the ring.
   bool includes_us() const { return includes_us_; }
   const shard_set& assigned_to_us() const { return assigned_to_us_; }
-  /// The shards that other members hold or wait for. If a member's record is unreadable or uses
-  /// another number of shards, we can't tell which it means, so the set then has all shards.
+  /// The shards that other members hold or wait for. If a member's record is unreadable, uses
+  /// another number of shards or has an unknown hash, we can't tell which it means, so the set then
+  /// has all shards.
   const shard_set& requested_by_others() const { return requested_by_others_; }
   /// The shards that their present holder may release: the next holder has requested them in its
   /// record, or there is no next holder.
@@ -100,6 +102,8 @@ class session_table {
  private:
   /// Computes the ring, and from it the session that should hold each shard.
   void assign_targets(const std::string& own_key);
+  /// Compares each unknown hash with the shards that the ring assigns to the record's member.
+  void expand_from_ring();
   /// Works out, from the shards that each member's record requests, which shards are moving.
   void collect_shard_requests(const std::string& own_key);
 

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <lifering/ring/hash.hpp>
+#include <span>
 #include <string_view>
 #include <vector>
 
@@ -29,6 +30,13 @@ class shard_set {
   /// An empty set, for 2^`bits` shards.
   explicit shard_set(unsigned bits) : words_(((std::size_t{1} << bits) + 63) / 64) {}
 
+  /// The set of all 2^`bits` shards.
+  static shard_set all(unsigned bits) {
+    shard_set shards(bits);
+    std::ranges::fill(shards.words_, UINT64_MAX >> (64 - std::min(64U, 1U << bits)));
+    return shards;
+  }
+
   bool contains(shard_id id) const { return (words_[id / 64] >> (id % 64) & 1) != 0; }
   void insert(shard_id id) { words_[id / 64] |= std::uint64_t{1} << (id % 64); }
   void erase(shard_id id) { words_[id / 64] &= ~(std::uint64_t{1} << (id % 64)); }
@@ -45,11 +53,24 @@ class shard_set {
     return count;
   }
 
+  /// The bitmap, with shard 0 in the lowest bit of the first word.
+  std::span<const std::uint64_t> words() const { return words_; }
+
   /// Calls `visit` with each shard of the set, in ascending order.
   void for_each(auto visit) const {
+    for_each_while([&](shard_id id) {
+      visit(id);
+      return true;
+    });
+  }
+  /// Like for_each(), but stops when `visit` returns false.
+  void for_each_while(auto visit) const {
     for (std::size_t i = 0; i < words_.size(); ++i) {
-      for (std::uint64_t rest = words_[i]; rest != 0; rest &= rest - 1)
-        visit(static_cast<shard_id>(i * 64 + static_cast<std::size_t>(std::countr_zero(rest))));
+      for (std::uint64_t rest = words_[i]; rest != 0; rest &= rest - 1) {
+        if (!visit(
+                static_cast<shard_id>(i * 64 + static_cast<std::size_t>(std::countr_zero(rest)))))
+          return;
+      }
     }
   }
 

@@ -205,6 +205,27 @@ TEST_CASE(
   });
 }
 
+// An unknown hash blocks all acquisitions, until its member writes again or its lease is revoked.
+TEST_CASE("in a rollout, members with stale views recognize the hashes in all abbreviated records",
+          "[long]") {
+  with_seeds(2, [](simulator& world) {
+    large_group group(world, group_size, {.shard_bits = 7, .max_unaffected_listings = 4});
+    world.run_for(40s);
+    std::size_t unknown = 0;
+    for (int step = 0; step < 3000; ++step) {
+      if (step % 300 == 0) group.replace_one();
+      group.run_for(10ms);
+      for (const process* each : world.running()) {
+        if (!each->shards.is_in_ring()) continue;
+        for (const auto& [key, other] : each->shards.sessions().all())
+          unknown += other.record.requested_hash ? 1U : 0U;
+      }
+    }
+    CHECK(unknown == 0);
+    CHECK(group.longest_gap() <= 50ms);
+  });
+}
+
 // The faults are those that a group must survive without a conflict, however large it is.
 void inject_faults_into_a_rollout(simulator& world, int size, member_options options) {
   const auto any = [&](std::uint64_t bound) { return static_cast<int>(world.random.below(bound)); };

@@ -55,6 +55,52 @@ TEST_CASE(
     CHECK(claims_of_every(step).size() <= 65536 / 4);
 }
 
+TEST_CASE("an abbreviated record round-trips, and decodes as a request for all shards") {
+  session_record record = decode_session(recorded_session).value();
+  record.requested_hash = hash_of(record.requested);
+  CHECK_THAT(encode(record), Catch::Matchers::EndsWith(" claims=#9ada5974fa4bd095"));
+  for (record.shard_bits = 4; record.shard_bits <= lifering::max_shard_bits; ++record.shard_bits) {
+    const session_record decoded = decode_session(encode(record)).value();
+    CHECK(decoded.requested.size() == 1U << record.shard_bits);
+    CHECK(encode(decoded) == encode(record));
+  }
+}
+
+TEST_CASE("a reader finds the shards of an abbreviated record, or else assumes all shards") {
+  session_record peer{.member = "peer", .lease = max_lease, .shard_bits = 4, .offered = {1}};
+  session_record own = peer;
+  own.member = "own";
+  const auto list = [&](session_table& reader) {
+    const std::string version = std::to_string(++peer.write_count);
+    reader.replace({{"s1", version, encode(peer)}, {"s2", version, encode(own)}}, "s2", {}, {});
+    return reader.requested_by_others();
+  };
+  session_table veteran(4), newcomer(4);
+  list(veteran);
+  peer.requested = shard_set::all(4) - veteran.assigned_to_us();
+  REQUIRE(list(veteran).size() < 16);
+  peer.requested_hash = hash_of(peer.requested);
+
+  SECTION("the ring assigns those shards") {
+    CHECK(list(newcomer) == peer.requested);
+  }
+  SECTION("the ring has changed") {
+    own.offered.weight = 4;
+    CHECK(list(veteran) == peer.requested);
+    CHECK(list(newcomer).size() == 16);
+    CHECK(newcomer.ready_to_move().empty());
+  }
+  SECTION("the peer has requested other shards since the last listing") {
+    peer.requested_hash = hash_of(veteran.assigned_to_us());
+    CHECK(list(veteran).size() == 16);
+  }
+  SECTION("the peer has another number of shards") {
+    peer.shard_bits = 7;
+    CHECK(list(veteran).size() == 16);
+    CHECK(veteran.find("s1")->record.requested_hash);
+  }
+}
+
 // With another name for the group, two versions would not see each other's leases. With another
 // digest, they would overwrite each other's group record for as long as both run.
 TEST_CASE(
@@ -68,10 +114,27 @@ TEST_CASE(
 }
 
 TEST_CASE("a record that is malformed or out of range is rejected") {
-  for (const char* field :
-       {"format=2", "member=", "member=%4", "lease_ms=60001", "lease_ms=0", "shard_bits=17",
-        "shard_bits=3", "weight=5", "pins=a", "pins=:1", "segments=2,1", "segments=16", "claims=E1",
-        "claims=1B", "claims=ZZZZZZZZ1", "claims=g", "beat=-1", "cut_off=2"}) {
+  for (const char* field : {"format=2",
+                            "member=",
+                            "member=%4",
+                            "lease_ms=60001",
+                            "lease_ms=0",
+                            "shard_bits=17",
+                            "shard_bits=3",
+                            "weight=5",
+                            "pins=a",
+                            "pins=:1",
+                            "segments=2,1",
+                            "segments=16",
+                            "claims=E1",
+                            "claims=1B",
+                            "claims=ZZZZZZZZ1",
+                            "claims=g",
+                            "claims=#",
+                            "claims=#g",
+                            "claims=#10000000000000000",
+                            "beat=-1",
+                            "cut_off=2"}) {
     CAPTURE(field);
     CHECK(!decode_session(field + (' ' + recorded_session)));  // The first of two fields counts.
   }

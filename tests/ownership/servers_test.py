@@ -249,6 +249,7 @@ class PostgresServers(PostgresTest):
         self.assertEqual(self.connect("postgres:" + self.server.address_in("127.0.0.1", relay.port))("check", relay.freeze), "ok")
         self.assertEqual(self.send("hold"), "ok")
         self.assertEqual(self.server.query("SELECT key FROM lifering_leases"), "head")
+        self.assertEqual(self.send("share"), "ok")
 
     def test_works_through_pgbouncer_without_leaking_session_settings(self):
         address = self.server.start_pgbouncer()
@@ -538,6 +539,7 @@ class KubernetesServers(KubernetesTest):
         self.await_response(send, "ok")
         self.assertEqual(send("check", lambda is_frozen: servers.freeze(server.process, is_frozen)), "ok")
         self.assertEqual(send("hold"), "ok")
+        self.assertEqual(send("share"), "ok")
 
         server.replace_account()
         self.await_response(send, "status 401")
@@ -812,6 +814,7 @@ class EtcdServers(EtcdTest):
         etcd.administer("enable")
         self.await_response(send, "ok")
         self.assertEqual(send("hold"), "ok")
+        self.assertEqual(send("share"), "ok")
 
         def works_after_its_token_expires():
             time.sleep(4)

@@ -8,6 +8,7 @@
 //     count    prints the number of records that `write` has created
 //     enter    enters a key on a long-lived member, and prints the fencing token
 //     hold     makes one member hold a key and leave, and another member take it over
+//     share    lets a member join an idle one, whose record has only a hash of its shards
 //
 // These commands make one call. "-" stands for the empty version.
 //     list     get KEY...     put KEY VERSION VALUE     erase KEY VERSION
@@ -24,12 +25,14 @@
 #include <dlfcn.h>
 #include <netdb.h>
 
+#include <algorithm>
 #include <atomic>
 #include <ctime>
 #include <iostream>
 #include <lifering/testing.hpp>
 #include <optional>
 #include <sstream>
+#include <stdexcept>
 #include <thread>
 
 #include "support/named_store.hpp"
@@ -51,6 +54,45 @@ std::string hold(const std::string& address) {
     if (token <= std::exchange(last_token, token)) return "the fencing token did not increase";
     member.leave(120s).or_throw();
   }
+  return "ok";
+}
+
+std::string share(const std::string& address) {
+  const auto store = lifering_test::named_store(address);
+  const auto await_abbreviated = [&](int count) {
+    const auto is_abbreviated = [](const lifering::lease_record& each) {
+      return each.value.size() < 200 && each.value.find(" claims=#") != std::string::npos;
+    };
+    for (int attempt = 0; attempt < 600; ++attempt) {
+      const auto records = store->list("shop-ownership-0665bc0a", 60s).or_throw();
+      if (std::ranges::count_if(records, is_abbreviated) == count) return;
+      std::this_thread::sleep_for(200ms);
+    }
+    throw std::runtime_error("the records of idle members are not abbreviated");
+  };
+  lifering::testing::network network;
+  const auto options_of = [&](const char* name) {
+    lifering::options options = network.options(name);
+    options.cluster = "shop";
+    return options;
+  };
+  lifering::cluster a(options_of("a"));
+  a.start();
+  lifering::ownership at_a(a, lifering_test::named_store(address), {}, {.lease = 2s});
+  await_abbreviated(1);
+  lifering::cluster b(options_of("b"));
+  b.start();
+  lifering::ownership at_b(b, lifering_test::named_store(address), {}, {.lease = 2s});
+  await_abbreviated(2);
+  const auto holds = [](lifering::ownership& keys, char key) {
+    return static_cast<bool>(keys.enter({&key, 1}, 120s).or_throw().guard);
+  };
+  for (char key = 'a'; key <= 'z'; ++key) {
+    if (holds(at_a, key) == holds(at_b, key)) return "a key doesn't have exactly one holder";
+  }
+  a.leave(120s).or_throw();
+  await_abbreviated(1);
+  b.leave(120s).or_throw();
   return "ok";
 }
 
@@ -132,6 +174,8 @@ int main(int argc, char** argv) try {
   for (std::string command; std::cin >> command; std::cout << std::endl) {
     if (command == "hold") {
       std::cout << hold(address);
+    } else if (command == "share") {
+      std::cout << share(address);
     } else if (command == "write") {
       const auto now = std::chrono::steady_clock::now().time_since_epoch().count();
       const auto written = store->write("test", {std::to_string(now), "", "value"}, 1s);

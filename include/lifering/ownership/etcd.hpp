@@ -6,7 +6,7 @@
 //
 // The servers must be etcd 3.4 or later, with these settings:
 //
-//   - `auto-compaction-retention: 1h`. Otherwise, in a group of ten, each member adds 270 MB a day,
+//   - `auto-compaction-retention: 1h`. Otherwise, each idle member adds 20 MB a day,
 //     until the quota is full and no key is served.
 //   - `enable-grpc-gateway: true`, the default except in a configuration file.
 //   - `pre-vote: true`, the default from 3.5 on. Otherwise elections can exceed the lease duration.
