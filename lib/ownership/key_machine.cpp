@@ -80,7 +80,8 @@ key_machine::key_machine(const settings& given, leases& shards, base::rng random
       random_(random),
       tracked_(given.shard_bits),
       shards_(std::size_t{1} << given.shard_bits),
-      exhausted_(given.shard_bits) {}
+      exhausted_(given.shard_bits),
+      occupied_(given.shard_bits) {}
 
 void key_machine::backoff::note_failure(time_point now, duration least, duration most) {
   ++failures;
@@ -180,8 +181,7 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
 
 time_point key_machine::advance(time_point now) {
   follow_lease(now);
-  if (std::exchange(followed_revision_, leases_.revision()) != leases_.revision())
-    follow_shards(now);
+  if (followed_revision_ != leases_.revision()) follow_shards(now);
   if (now >= release_deadline()) abandon_unreleased_keys(now);
   while (first_time_in(timers_) <= now)
     advance_key(*timers_.begin()->second, now);
@@ -273,7 +273,10 @@ void key_machine::follow_lease(time_point now) {
 
 void key_machine::follow_shards(time_point now) {
   (leases_.held() - tracked_).for_each([this](shard_id id) { find_or_add_shard(id); });
-  tracked_.for_each([&](shard_id id) {
+  shard_set changed = leases_.take_changed_shards() & tracked_;
+  if (!has_lease_ || !followed_revision_) changed = tracked_;
+  followed_revision_ = leases_.revision();
+  changed.for_each([&](shard_id id) {
     update_holder(id);
     shard_state& shard = shard_at(id);
     const std::uint64_t term = leases_.term(id);
@@ -357,13 +360,18 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
     count(shard_at(id));
   if (is_full()) return;
 
-  shards_to_move.for_each([&](shard_id id) {
+  const auto try_begin = [&](shard_id id) {
     const shard_state& shard = shard_at(id);
-    const bool may_begin = has_deadline() ? shard.is_served() : shard.phase == shard_phase::open;
-    if (!may_begin || (shard.tenures_held > 0 && (is_full() || !has_lease_))) return;
+    if (has_deadline() ? !shard.is_served() : shard.phase != shard_phase::open) return false;
     begin_move(id, now);
     count(shard);
-  });
+    return true;
+  };
+  // A shard without keys needs no handler, so it doesn't wait for its turn. Thousands of others may
+  // be waiting, and we get here after each handler call, so we visit only those that can begin.
+  (shards_to_move - occupied_).for_each(try_begin);
+  if (has_lease_)
+    shards_to_move.for_each_while([&](shard_id id) { return !try_begin(id) || !is_full(); });
 }
 
 void key_machine::begin_move(shard_id id, time_point now) {
@@ -636,8 +644,9 @@ void key_machine::end_tenure(key_state& key) {
 }
 
 void key_machine::note_tenure_gone(shard_id id) {
-  if (--shard_at(id).tenures_held == 0 && shard_at(id).phase == shard_phase::closing)
-    moving_shards_.insert(id);
+  if (--shard_at(id).tenures_held > 0) return;
+  occupied_.erase(id);
+  if (shard_at(id).phase == shard_phase::closing) moving_shards_.insert(id);
 }
 
 time_point key_machine::next_deadline_of(const key_state& key, time_point now) const {
@@ -829,6 +838,7 @@ void key_machine::enter_lane(key_state& key, lane_id id, time_point now) {
     key.tenure = {.data = std::make_shared<tenure_data>(*key.name, fencing_token, validity_),
                   .used_at = now};
     ++shard.tenures_held;
+    occupied_.insert(key.shard);
     ++counters_.active;
   }
   tenure_state& tenure = *key.tenure;

@@ -388,7 +388,8 @@ class key_machine {
   /// Until when our lease lets us use keys. It is shared with the application's threads.
   const std::shared_ptr<lease_validity> validity_ = std::make_shared<lease_validity>();
   bool has_lease_ = false;
-  /// The value of leases::revision() that follow_shards() has last applied.
+  /// The value of leases::revision() that follow_shards() has last applied. It is empty if we have
+  /// gained or lost our lease since then.
   std::optional<std::uint64_t> followed_revision_;
 
   /// The shards that we have ever held, or had a request for. Only they have a state, and take time
@@ -400,6 +401,7 @@ class key_machine {
   std::set<shard_id> moving_shards_;  ///< The shards that advance_move() has to look at.
   /// The shards that have run out of fencing tokens, and must be released and acquired again.
   shard_set exhausted_;
+  shard_set occupied_;  ///< The shards whose `tenures_held` is not 0.
 
   /// The keys that have something to do later, ordered by that time.
   keys_by_time timers_;

@@ -5,6 +5,7 @@
 #include <lifering/ring/hash.hpp>
 #include <set>
 #include <string_view>
+#include <utility>
 
 namespace lifering::ownership_detail {
 namespace {
@@ -33,9 +34,9 @@ void drop_unfit(std::vector<const session*>& candidates, std::size_t min_left, a
 }
 
 /// Restores the shards of an abbreviated record, if `candidate` has the record's hash.
-void try_expand(session_record& record, shard_set candidate) {
+void try_expand(session_record& record, const shard_set& candidate) {
   if (!record.requested_hash || *record.requested_hash != hash_of(candidate)) return;
-  record.requested = std::move(candidate);
+  record.requested = candidate;
   record.requested_hash.reset();
 }
 
@@ -44,10 +45,12 @@ void try_expand(session_record& record, shard_set candidate) {
 session_table::session_table(unsigned shard_bits)
     : shard_bits_(shard_bits),
       ring_(placement_options::slots(shard_bits)),
+      outdated_(shard_bits),
       locations_(std::size_t{1} << shard_bits),
       assigned_to_us_(shard_bits),
       requested_by_others_(shard_bits),
-      ready_to_move_(shard_bits) {}
+      ready_to_move_(shard_bits),
+      moving_(shard_bits) {}
 
 bool session_table::observe(const lease_record& found, time_point sent, time_point now) {
   session& known = sessions_[found.key];
@@ -55,9 +58,16 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
   if (known.version != found.version) {
     session_record record = decode_session(found.value)
                                 .value_or(session_record{.member = found.key, .lease = max_lease});
-    if (record.shard_bits == known.record.shard_bits)
-      try_expand(record, std::move(known.record.requested));
+    if (record.shard_bits == known.record.shard_bits) try_expand(record, known.record.requested);
     has_changed = record.offered != known.record.offered;
+    const auto is_exact = [this](const session_record& each) {
+      return each.shard_bits == shard_bits_ && !each.requested_hash;
+    };
+    if (!has_changed && is_exact(record) && is_exact(known.record)) {
+      outdated_ |= record.requested ^ known.record.requested;
+    } else {
+      is_ring_outdated_ = true;
+    }
     known = {found.key, found.version, std::move(record), now, false, known.has_reappeared};
   }
   known.erase_was_tried = false;
@@ -81,6 +91,7 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
   std::erase_if(sessions_, [&](const auto& each) {
     if (present.contains(each.first)) return false;
     ended_[each.first] = now;
+    is_ring_outdated_ = true;
     if (each.second.is_overdue && !each.second.has_reappeared) found.revoked.push_back(each.second);
     return true;
   });
@@ -88,13 +99,18 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
   while (ended_.size() > max_ended_remembered)
     ended_.erase(ended_.begin());
 
-  assign_targets(own_key);
-  expand_from_ring();
-  collect_shard_requests(own_key);
+  is_ring_outdated_ |= std::exchange(own_key_, own_key) != own_key;
+  if (std::exchange(is_ring_outdated_, false)) {
+    assign_targets();
+    expand_from_ring();
+    outdated_ = shard_set::all(shard_bits_);
+  }
+  collect_shard_requests();
+  found.relocated = std::exchange(outdated_, shard_set(shard_bits_));
   return found;
 }
 
-void session_table::assign_targets(const std::string& own_key) {
+void session_table::assign_targets() {
   std::string offers;
   std::vector<const session*> candidates;
   for (const auto& [key, each] : sessions_) {
@@ -118,7 +134,7 @@ void session_table::assign_targets(const std::string& own_key) {
   in_ring_.clear();
   includes_us_ = false;
   for (const auto& [name, each] : by_name) {
-    includes_us_ |= each->key == own_key;
+    includes_us_ |= each->key == own_key_;
     const offer& offered = each->record.offered;
     nodes.push_back({std::string(name), offered.weight, "", in_ring_.size(), offered.claims});
     in_ring_.push_back(each);
@@ -126,9 +142,12 @@ void session_table::assign_targets(const std::string& own_key) {
   ring_.assign(std::move(nodes));
 
   const ring_view ring = ring_.view();
+  const session* const own = find(own_key_);
+  assigned_to_us_.clear();
   for (shard_id id = 0; id < locations_.size(); ++id) {
     const ring_node* owner = ring.owner_at(id << (32 - shard_bits_));
-    locations_[id] = {.target = owner != nullptr ? in_ring_[owner->epoch] : nullptr};
+    locations_[id].target = owner != nullptr ? in_ring_[owner->epoch] : nullptr;
+    if (owner != nullptr && locations_[id].target == own) assigned_to_us_.insert(id);
   }
 }
 
@@ -142,13 +161,16 @@ void session_table::expand_from_ring() {
     if (const auto found = assigned.find(locations_[id].target); found != assigned.end())
       found->second.insert(id);
   }
-  for (auto& [each, shards] : assigned)
-    try_expand(sessions_.at(each->key).record, std::move(shards));
+  for (const auto& [each, shards] : assigned)
+    try_expand(sessions_.at(each->key).record, shards);
 }
 
-void session_table::collect_shard_requests(const std::string& own_key) {
+void session_table::collect_shard_requests() {
+  outdated_.for_each([this](shard_id id) { locations_[id] = {.target = locations_[id].target}; });
+  moving_ = moving_ - outdated_;
+  ready_to_move_ = ready_to_move_ - outdated_;
   requested_by_others_.clear();
-  is_stable_ = true;
+  bool has_unknown_hash = false;
   bool are_all_requested = false;
   for (const auto& entry : sessions_) {
     const session& each = entry.second;
@@ -156,38 +178,32 @@ void session_table::collect_shard_requests(const std::string& own_key) {
       are_all_requested |= each.record.shard_bits == 0 || !each.record.requested.empty();
       continue;
     }
-    const bool is_ours = each.key == own_key;
-    // An unknown hash blocks every acquisition, but is no reason to release a shard to its member,
-    // or to forward requests to that member.
+    const bool is_ours = each.key == own_key_;
+    if (!is_ours) requested_by_others_ |= each.record.requested;
+    // An unknown hash counts as a request for all shards. But it is no reason to release a shard to
+    // its member, or to forward requests to that member.
     if (each.record.requested_hash) {
-      are_all_requested |= !is_ours;
-      is_stable_ = false;
+      has_unknown_hash = true;
       continue;
     }
-    each.record.requested.for_each([&](shard_id id) {
+    (each.record.requested & outdated_).for_each([&](shard_id id) {
       shard_location& location = locations_[id];
-      if (!is_ours) requested_by_others_.insert(id);
       if (location.target == &each) {
         location.is_requested_by_target = true;
         return;
       }
-      is_stable_ = false;
+      moving_.insert(id);
       if (!is_ours) location.source = &each;
     });
   }
+  if (are_all_requested) requested_by_others_ = shard_set::all(shard_bits_);
 
-  assigned_to_us_.clear();
-  ready_to_move_.clear();
-  for (shard_id id = 0; id < locations_.size(); ++id) {
+  outdated_.for_each([this](shard_id id) {
     const shard_location& location = locations_[id];
-    if (are_all_requested) requested_by_others_.insert(id);
-    if (location.target != nullptr && location.target->key == own_key) assigned_to_us_.insert(id);
-    if (location.target == nullptr || location.is_requested_by_target) {
-      ready_to_move_.insert(id);
-    } else {
-      is_stable_ = false;
-    }
-  }
+    const bool is_ready = location.target == nullptr || location.is_requested_by_target;
+    (is_ready ? ready_to_move_ : moving_).insert(id);
+  });
+  is_stable_ = moving_.empty() && !has_unknown_hash;
 }
 
 std::vector<const session*> session_table::preference_list(shard_id id) const {

@@ -39,6 +39,7 @@ class session_table {
   struct changes {
     std::vector<session> revoked;  ///< The sessions that were overdue, and are gone now.
     bool shows_rollback = false;   ///< A session that had ended exists again.
+    shard_set relocated;  ///< The shards whose location_of() or preference_list() may differ.
   };
 
   /// Which member should hold one shard, and which members request it in their lease records.
@@ -101,17 +102,23 @@ class session_table {
 
  private:
   /// Computes the ring, and from it the session that should hold each shard.
-  void assign_targets(const std::string& own_key);
+  void assign_targets();
   /// Compares each unknown hash with the shards that the ring assigns to the record's member.
   void expand_from_ring();
   /// Works out, from the shards that each member's record requests, which shards are moving.
-  void collect_shard_requests(const std::string& own_key);
+  void collect_shard_requests();
 
   const unsigned shard_bits_;
   std::map<std::string, session> sessions_;
   std::map<std::string, time_point> ended_;  ///< The sessions that we have seen end, and when.
   hash_ring ring_;
   std::uint64_t digest_ = 0;  ///< A hash of all sessions and their shares of the ring.
+
+  // A handoff causes a listing every few milliseconds, each of which shows a few released shards.
+  // So replace() recomputes only what these fields show to be outdated.
+  std::string own_key_;
+  bool is_ring_outdated_ = true;
+  shard_set outdated_;  ///< The shards for which some session's request has changed.
 
   // replace() computes the following from the last listing.
   /// The sessions in `ring_`. Each node's ring_node::epoch is used as an index into this vector.
@@ -121,6 +128,7 @@ class session_table {
   shard_set assigned_to_us_;
   shard_set requested_by_others_;
   shard_set ready_to_move_;  ///< The shards that their present holder may release.
+  shard_set moving_;         ///< The shards that are not requested by their target alone.
   bool is_stable_ = false;   ///< No shard is moving between members.
 };
 

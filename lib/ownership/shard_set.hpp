@@ -8,6 +8,7 @@
 #include <lifering/ring/hash.hpp>
 #include <span>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace lifering::ownership_detail {
@@ -74,9 +75,13 @@ class shard_set {
     }
   }
 
-  /// Union, intersection and difference.
+  /// Union, symmetric difference, intersection and difference.
+  void operator|=(const shard_set& other) { *this = std::move(*this) | other; }
   friend shard_set operator|(shard_set a, const shard_set& b) {
     return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x | y; });
+  }
+  friend shard_set operator^(shard_set a, const shard_set& b) {
+    return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x ^ y; });
   }
   friend shard_set operator&(shard_set a, const shard_set& b) {
     return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x & y; });
