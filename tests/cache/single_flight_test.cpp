@@ -520,7 +520,7 @@ TEST_CASE(
     "cached entries survive a crash while an unhealthy member keeps a new node from completing its "
     "join") {
   auto node = with_replicas(2);
-  node.shard_bits = 8;  // So that a report is a large packet.
+  node.shard_bits = 11;  // So that a report is a large packet.
   node.partition_timeout = 2s;
   simulated_cache cache(GENERATE(1U, 2U, 3U), node, 4, {});
   shard_simulator& world = cache.world;

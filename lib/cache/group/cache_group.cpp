@@ -304,11 +304,16 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
   outgoing.preliminary = member == nullptr || !member->agreement.lists_us;
   outgoing.requests_admission = admission_.requests_admission();
   if (!outgoing.preliminary) {
-    outgoing.assignments = assignments.always;
-    // The assignments in `once` go only into the first report on a direct connection. A relay may
-    // drop a report, so every report that goes through a relay includes them.
-    if (!std::exchange(member->route.has_assignments, true) || member->route.relay != 0)
-      std::ranges::copy(assignments.once, std::back_inserter(outgoing.assignments));
+    // A direct connection loses nothing, so it carries each assignment only once. A relay may drop
+    // a report, so every report that goes through a relay includes them all.
+    peer_state::route_state& route = member->route;
+    const bool sends_all = !std::exchange(route.has_assignments, true) || route.relay != 0;
+    if (sends_all) outgoing.assignments = assignments.held;
+    for (const auto& [due_from, batches] : assignments.orphaned) {
+      if (sends_all || due_from > route.reported_serial)
+        std::ranges::copy(batches, std::back_inserter(outgoing.assignments));
+    }
+    route.reported_serial = assignments.serial;
   }
   routes_.transmit(to, {0, std::move(outgoing)});
 }

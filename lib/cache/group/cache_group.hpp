@@ -8,6 +8,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -22,8 +23,11 @@ namespace lifering::cache_detail {
 
 /// The shard assignments that a node sends along with its view; see replicator::to_report().
 struct reported_assignments {
-  std::vector<assignment> always;  ///< Sent with every report of the view.
-  std::vector<assignment> once;    ///< Sent only with the first report on each connection.
+  /// Increases with each call of to_report().
+  std::uint64_t serial = 0;
+  /// The assignments that concern a removed node, by the `serial` from which they are due.
+  std::map<std::uint64_t, std::vector<assignment_batch>> orphaned{};
+  std::vector<assignment_batch> held{};  ///< Due in the first report on each connection.
 };
 
 /// This node's membership in a cache group: the agreed member list, the lease that lets the node

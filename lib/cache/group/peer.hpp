@@ -62,6 +62,9 @@ struct peer_state {
     bool has_responded = false;  ///< A pong has come since the present route was opened.
     /// We have sent the peer all our shard assignments since the last reconnect.
     bool has_assignments = false;
+    /// If `has_assignments` is set, the reported_assignments::serial of our last report to the
+    /// peer.
+    std::uint64_t reported_serial = 0;
     /// The members whose messages we have relayed to the peer. We tell them if our connection to
     /// the peer breaks, so that they retransmit.
     std::set<node_id> relayed_senders{};

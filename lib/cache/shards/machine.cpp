@@ -69,7 +69,7 @@ void machine::handle(node_id from, message incoming) {
   if (const auto* peer_report = std::get_if<report>(&body)) {
     if (!group_.merge(from, *peer_report)) return;
     clear_on_new_branch();
-    for (const assignment& each : peer_report->assignments)
+    for (const assignment_batch& each : peer_report->assignments)
       replicator_.adopt(each);
   } else if (!group_.accept(from, incoming)) {
     return;

@@ -20,6 +20,21 @@ std::size_t copy_window(duration round_trip) {
   return static_cast<std::size_t>(std::clamp<std::int64_t>(on_the_way, 128 << 10, 1 << 20));
 }
 
+/// Combines the assignments that differ only in their shard.
+std::vector<assignment_batch> in_batches(const std::vector<const assignment*>& assignments) {
+  auto precedes = [](const assignment* a, const assignment* b) {
+    if (a->term != b->term) return a->term < b->term;
+    return std::ranges::lexicographical_compare(a->replicas, b->replicas);
+  };
+  std::map<const assignment*, std::vector<shard_id>, decltype(precedes)> alike(precedes);
+  for (const assignment* each : assignments)
+    alike[each].push_back(each->shard);
+  std::vector<assignment_batch> batches;
+  for (auto& [first, shards] : alike)
+    batches.push_back({std::move(shards), first->term, first->replicas});
+  return batches;
+}
+
 }  // namespace
 
 replicator::replicator(machine_context& context, cache_group& group)
@@ -43,6 +58,14 @@ void replicator::adopt(const assignment& announced) {
   }
 }
 
+void replicator::adopt(const assignment_batch& announced) {
+  assignment each{0, announced.term, announced.replicas};
+  for (const shard_id id : announced.shards) {
+    each.shard = id;
+    adopt(each);
+  }
+}
+
 void replicator::install(const assignment& next) {
   const shard_id id = next.shard;
   context_.output.reassigned(id);
@@ -50,7 +73,8 @@ void replicator::install(const assignment& next) {
   const bool has_entries = state.receiving || contains(assignments_[id].replicas, group_.self());
   if (has_entries && !contains(next.replicas, group_.self())) context_.entries.clear(id);
   state.was_held = state.was_held || contains(next.replicas, group_.self());
-  if (!is_intact(assignments_[id])) state.repaired_in = group_.current().round;
+  if (note_if_orphaned(id)) state.repaired_in = group_.current().round;
+  state.is_orphan_noted = false;
   count_shard(id, -1);
   assignments_[id] = next;
   count_shard(id, 1);
@@ -79,24 +103,34 @@ void replicator::publish(const assignment& next) {
 // Chooses the shard assignments to send along with our view. Nodes that agree on a view must also
 // have the same assignments, so that they choose the same successor for a removed owner. An
 // assignment's author sends it to all members itself, so we repeat only those that a peer may lack:
-//   - In every report, an assignment that lists a removed node. That node may be its author, and
-//     may have told only some members.
-//   - In every report of the current view, an assignment that has just replaced such a one. The
-//     author's own message may still be on its way to the peer.
-//   - Once on each new connection, the assignments of all shards that we have ever held, since we
-//     may be their author.
-reported_assignments replicator::to_report() const {
-  reported_assignments reported;
-  reported.once.reserve(static_cast<std::size_t>(counts_.held));
+//   - An orphaned assignment. The removed node may be its author, and may have told only some
+//     members.
+//   - An assignment that has replaced an orphaned one in the current view, unless we have sent the
+//     peer the orphaned one. The author's own message may still be on its way to the peer.
+//   - On a new connection, the assignments of all shards that we have ever held, since we may be
+//     their author.
+reported_assignments replicator::to_report() {
+  std::map<std::uint64_t, std::vector<const assignment*>> orphaned;
+  std::vector<const assignment*> held;
   for (const assignment& each : assignments_) {
     const shard_state& state = shards_[each.shard];
-    if (!is_intact(each) || state.repaired_in == group_.current().round) {
-      reported.always.push_back(each);
+    if (note_if_orphaned(each.shard) || state.repaired_in == group_.current().round) {
+      orphaned[state.due_from].push_back(&each);
     } else if (state.was_held) {
-      reported.once.push_back(each);
+      held.push_back(&each);
     }
   }
+  reported_assignments reported{.serial = ++report_serial_, .held = in_batches(held)};
+  for (const auto& [due_from, due] : orphaned)
+    reported.orphaned[due_from] = in_batches(due);
   return reported;
+}
+
+bool replicator::note_if_orphaned(shard_id id) {
+  const auto is_member = [this](node_id each) { return group_.contains(each); };
+  if (std::ranges::all_of(assignments_[id].replicas, is_member)) return false;
+  if (!std::exchange(shards_[id].is_orphan_noted, true)) shards_[id].due_from = report_serial_ + 1;
+  return true;
 }
 
 void replicator::on_begin_copy(const begin_copy& begin) {
@@ -415,10 +449,6 @@ replica_list replicator::survivors(const replica_list& replicas) const {
   for (const node_id id : replicas)
     if (group_.contains(id)) alive.push_back(id);
   return alive;
-}
-
-bool replicator::is_intact(const assignment& current) const {
-  return std::ranges::all_of(current.replicas, [&](node_id id) { return group_.contains(id); });
 }
 
 std::vector<std::string> replicator::waiting_for() const {

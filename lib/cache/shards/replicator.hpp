@@ -42,6 +42,7 @@ class replicator {
 
   /// Adopts a shard's list of replicas from another node, if its term (version) is newer than ours.
   void adopt(const assignment& announced);
+  void adopt(const assignment_batch& announced);
   void on_begin_copy(const begin_copy& begin);
   /// Applies the entries or erasures that a shard's owner has sent to us.
   void on_update(const update& change);
@@ -78,7 +79,7 @@ class replicator {
   /// The owner and the backups of each shard.
   const std::vector<assignment>& assignments() const { return assignments_; }
   /// The shard assignments that must be sent to the peers along with our view.
-  reported_assignments to_report() const;
+  reported_assignments to_report();
   /// The owners from assignments(), by shard. Each request looks one up, and this compact copy fits
   /// into the CPU's cache.
   const node_list& owners() const { return owners_; }
@@ -113,8 +114,12 @@ class replicator {
     /// The writes that may not have reached all backups yet.
     std::vector<pending_write> writes;
     /// The round (version) of the view in which the shard's assignment was last replaced because it
-    /// listed a removed node. While that round lasts, all our reports repeat the new assignment.
+    /// listed a removed node. While that round lasts, we report the new assignment in its place.
     std::optional<std::uint32_t> repaired_in;
+    /// The first reported_assignments::serial that covers the shard's latest orphaned assignment.
+    std::uint64_t due_from = 0;
+    /// `due_from` refers to the current assignment, and not to an earlier one.
+    bool is_orphan_noted = false;
     /// The owner has begun to copy the shard to us under the current assignment.
     bool receiving = false;
     /// This node has been a replica of the shard at some time, so a peer that reconnects may have
@@ -142,6 +147,9 @@ class replicator {
   void compute_targets();
   /// Replaces our assignment of a shard, and resets the shard's state for the new term.
   void install(const assignment& next);
+  /// Returns whether the shard's assignment is *orphaned*, which means that it lists a removed
+  /// node. The first call that finds it so makes the shard due in our next report to each peer.
+  bool note_if_orphaned(shard_id id);
   /// Installs an assignment that we have made, and sends it to all members.
   void publish(const assignment& next);
   /// Drops the pending writes that all backups have acknowledged, and tells the first backup so.
@@ -168,8 +176,6 @@ class replicator {
   bool rate_allows_copy() const { return !is_rate_limited() || copy_budget_ > 0; }
   /// The replicas that are still members of the view.
   replica_list survivors(const replica_list& replicas) const;
-  /// Whether all replicas of the assignment are still members of the view.
-  bool is_intact(const assignment& current) const;
   /// Whether the ack has arrived, is still awaited, or is owed by an unresponsive node.
   progress progress_of(const pending_ack& sent);
 
@@ -190,6 +196,7 @@ class replicator {
   /// Writes are paused until all members have confirmed the current view.
   bool awaits_settling_ = false;
   shard_counts counts_;
+  std::uint64_t report_serial_ = 0;  ///< The latest reported_assignments::serial.
   /// How many nodes of the group have shards to copy. Each gets an equal part of
   /// `move_bytes_per_second`.
   std::int64_t sender_count_ = 1;

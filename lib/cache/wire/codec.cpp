@@ -151,11 +151,19 @@ struct reader {
            std::ranges::adjacent_find(decoded.members, unordered) == decoded.members.end();
   }
   static bool valid(const report& decoded) {
+    std::size_t shards = 0;
+    for (const assignment_batch& each : decoded.assignments)
+      shards += each.shards.size();
     return (decoded.is_partial() || !decoded.current.members.empty()) &&
-           decoded.tombstones.size() <= max_tombstones;
+           decoded.tombstones.size() <= max_tombstones && shards <= max_list_size;
   }
   static bool valid(const assignment& decoded) {
     return decoded.replicas.size() <= max_nodes && decoded.term < INT64_MAX;
+  }
+  bool valid(const assignment_batch& decoded) const {
+    return valid(assignment{0, decoded.term, decoded.replicas}) &&
+           std::ranges::all_of(decoded.shards,
+                               [this](shard_id id) { return id >> shard_bits == 0; });
   }
   static bool valid(const pong& decoded) { return decoded.sent_at < INT64_MAX; }
   static bool valid(const shard_request& decoded) {

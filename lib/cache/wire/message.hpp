@@ -179,6 +179,16 @@ struct assignment {
   static auto fields(auto& self) { return std::tie(self.shard, self.term, self.replicas); }
 };
 
+/// The assignments of shards that have the same term and replicas. A small group has thousands of
+/// shards for each list of replicas, and a shard's number takes a tenth of the bytes of that list.
+struct assignment_batch {
+  std::vector<shard_id> shards{};
+  std::uint64_t term = 0;
+  replica_list replicas{};
+
+  static auto fields(auto& self) { return std::tie(self.shards, self.term, self.replicas); }
+};
+
 /// Whether the sender of a report holds a lease, which it needs in order to serve.
 enum class lease_state : std::uint8_t {
   lacking,
@@ -191,10 +201,10 @@ enum class lease_state : std::uint8_t {
 /// The message by which a node tells another its view of the group, the nodes that were removed,
 /// and who holds which shards. It is sent first on each connection, and whenever the view changes.
 struct report {
-  view current{};                            ///< The group's member list, as the sender sees it.
-  std::vector<tombstone> tombstones{};       ///< The nodes that were removed from the group.
-  std::vector<assignment> assignments{};     ///< Which nodes hold which shards.
-  lease_state lease = lease_state::lacking;  ///< Whether the sender has the right to serve.
+  view current{};                               ///< The group's member list, as the sender sees it.
+  std::vector<tombstone> tombstones{};          ///< The nodes that were removed from the group.
+  std::vector<assignment_batch> assignments{};  ///< Which nodes hold which shards.
+  lease_state lease = lease_state::lacking;     ///< Whether the sender has the right to serve.
   bool has_entries = false;  ///< Some node of the sender's group has executed a write.
   /// Asks the receiver to send its own report again, since the sender may have ignored earlier
   /// ones.

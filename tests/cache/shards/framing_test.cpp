@@ -116,7 +116,7 @@ std::vector<message> every_message() {
   const assignment held{5, 6, {7, 8}};
   return {{0, report{{7, 1, 4, {member}},
                      {{9, 3, removal_state::ended, 1000}},
-                     {held},
+                     {{{5}, 6, {7, 8}}},
                      lease_state::idle,
                      true,
                      true,
@@ -134,10 +134,10 @@ std::vector<message> every_message() {
           {0, relayed{7, 8, "bytes"}}};
 }
 
-// What a dialer of version 7 sent. Recorded frames are never changed; a new version adds its own.
+// What a dialer of version 8 sent. Recorded frames are never changed; a new version adds its own.
 constexpr std::string_view recorded_greeting =
     "6c69666572696e672d736861726473"
-    "0707"
+    "0808"
     "000102030405060708090a0b0c0d0e0f";
 constexpr std::string_view recorded_hello =
     "0700000000000000"
@@ -148,7 +148,7 @@ constexpr std::string_view recorded_hello =
     "73686f702f736861726473";
 constexpr std::string_view recorded_messages =
     "000007010401070161047a6f6e650d31302e302e302e313a38393436e8070201010674656e616e740300000001"
-    "02dc0b63056c6174657201090301e80701050602070802010101010b00000101010000020102000003ac020001"
+    "02dc0b63056c6174657201090301e8070101050602070802010101010b00000101010000020102000003ac020001"
     "040506020708000205050602070800030605060105016b01017601010004070103020304016b0276760105016c"
     "010173000508010104626f647905016c010177000009070805627974657300";
 
@@ -186,15 +186,15 @@ TEST_CASE("recorded frames still decode, even with extra fields from a later ver
 
   SECTION("the frames are unchanged") {}
   SECTION("the frames are from a compatible later version") {
-    greeting[15] = 8;
+    greeting[15] = 9;
     hello += "more";
     messages.replace(messages.size() - 1, 1, "\4more");
   }
   SECTION("a greeting from an incompatible later version is rejected") {
-    greeting[15] = greeting[16] = 8;
+    greeting[15] = greeting[16] = 9;
     two_ends::deliver(framed(greeting), acceptor);
     CHECK_THAT(acceptor.error(),
-               Catch::Matchers::StartsWith("the peer uses cache protocol version 8, which"));
+               Catch::Matchers::StartsWith("the peer uses cache protocol version 9, which"));
     CHECK(acceptor.met_incompatible_group());
     CHECK(!acceptor.output().empty());  // It learns our version too.
     return;
@@ -247,9 +247,9 @@ TEST_CASE(
       {length(513), other_protocol},
       {handshake + length(17 << 20), ""},
       {handshake + length((17 << 20) + 1), other_protocol},
-      {with_versions("\10\7"), ""},
-      {with_versions("\6\6"),
-       "the peer uses cache protocol version 6, which is incompatible with this node's version 7; "
+      {with_versions("\11\10"), ""},
+      {with_versions("\7\7"),
+       "the peer uses cache protocol version 7, which is incompatible with this node's version 8; "
        "upgrade one release at a time"},
       {framed(greeting + "key"),
        "the peer uses an encryption key that is not in this node's keyring"},
@@ -345,7 +345,7 @@ TEST_CASE("despite corrupt messages, the state machine completes each request") 
   const node_record self{1, "a", "", "a", 1000};
   const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
   const std::vector<message> dialogue{
-      {0, report{both, {{3, 1, removal_state::fenced}}, {{0, 1, {1, 2}}, {1, 1, {2, 1, 3}}}}},
+      {0, report{both, {{3, 1, removal_state::fenced}}, {{{0}, 1, {1, 2}}, {{1}, 1, {2, 1, 3}}}}},
       {0, report{.current = {1, 0, 3}, .digest = digest_of(both)}},
       {0, pong{1}},
       {0, ack{9}},

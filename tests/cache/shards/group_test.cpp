@@ -169,13 +169,14 @@ TEST_CASE("a node sends a peer only the shard assignments that the peer may lack
   scripted_peers peers;
   const auto shards_in = [](const report& sent) {
     std::set<shard_id> shards;
-    for (const assignment& each : sent.assignments)
-      shards.insert(each.shard);
+    for (const assignment_batch& each : sent.assignments)
+      shards.insert(each.shards.begin(), each.shards.end());
     return shards;
   };
-  const auto learn = [&](std::vector<assignment> table) {
+  const auto learn = [&](const std::vector<assignment>& table) {
     report peer_report = peers.agreement();
-    peer_report.assignments = std::move(table);
+    for (const assignment& each : table)
+      peer_report.assignments.push_back({{each.shard}, each.term, each.replicas});
     peers.deliver_report(2, peer_report);
   };
   learn({{0, 1, {1}}, {0, 2, {2}}, {1, 1, {2}}, {2, 1, {4, 2}}, {3, 1, {4}}});
@@ -187,7 +188,18 @@ TEST_CASE("a node sends a peer only the shard assignments that the peer may lack
   learn({{2, 2, {2}}});
   CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0, 2, 3});
   peers.deliver_report(2, peers.change({}));
+  CHECK(shards_in(peers.last.at(3)).empty());
+
+  // The removed node had told node 2 of a later assignment.
+  learn({{3, 2, {2, 4}}});
+  peers.deliver_report(2, peers.change({}));
   CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{3});
+
+  // An assignment of the removed node is replaced before we have passed it on.
+  report takeover = peers.change({});
+  takeover.assignments = {{{1}, 2, {2, 4}}, {{1}, 3, {2}}};
+  peers.deliver_report(2, takeover);
+  CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{1});
 
   // A relay may lose the first report, and a newcomer that settled without it would take shard 0.
   peers.node.observe({.addresses = {"2", "3"}, .own_address = "1"});
@@ -327,6 +339,38 @@ TEST_CASE(
     CAPTURE(change);
     CHECK(four_times_as_many[change] < 9 * few[change]);  // The square would be 16.
   }
+}
+
+TEST_CASE(
+    "losing the first node during a mass start causes little traffic with the default number of "
+    "shards",
+    "[long]") {
+  using namespace std::chrono_literals;
+  lifering_test::large_cache world(1, {{.replicas = 2, .move_bytes_per_second = 1}});
+  auto& first = world.start();
+  world.run_until_balanced();
+  // These entries use up the rate limit, so the node still owns all shards when it stalls.
+  for (shard_id id = 0; id < 256; ++id) {
+    for (const char* key : {"a", "b"})
+      first.entries.put(id, key, "value");
+  }
+  while (world.nodes.size() < 20)
+    world.start();
+  world.run_for(2s);
+  REQUIRE(first.machine->stats().nodes == 20);
+  REQUIRE(first.machine->stats().shards_owned == 1U << placement_options{}.segment_bits);
+
+  first.frozen = true;
+  world.set_listed(first, false);
+  world.run_for(10s);
+  first.frozen = false;
+  world.set_listed(first, true);
+  world.run_until_balanced();
+  CHECK(first.counters.resets == 1);
+  std::size_t bytes = 0;
+  for (const auto& each : world.nodes)
+    bytes += each.bytes_sent;
+  CHECK(bytes < 45'000'000);
 }
 
 }  // namespace

@@ -93,8 +93,15 @@ TEST_CASE("the codec accepts each field up to its limit, and no further") {
        }},
       {"assignments", 65'536, 65'537,
        [](number n) -> payload {
-         return report{.assignments = std::vector<assignment>(n), .digest = 1};
+         return report{.assignments = {{.shards = {0}}, {.shards = std::vector<shard_id>(n - 1)}},
+                       .digest = 1};
        }},
+      {"reported shard", 16383, 16384,
+       [](number n) -> payload {
+         return report{.assignments = {{.shards = {0, static_cast<shard_id>(n)}}}, .digest = 1};
+       }},
+      {"reported term", INT64_MAX - 1, INT64_MAX,
+       [](number n) -> payload { return report{.assignments = {{.term = n}}, .digest = 1}; }},
       {"shard", 16383, 16384,
        [](number n) -> payload { return assignment{static_cast<shard_id>(n)}; }},
       {"term", INT64_MAX - 1, INT64_MAX,

@@ -211,7 +211,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   CHECK(member.self().services["lifering.port.cache"] == host + ":12400");
 }
 
-const std::string greeting = "lifering-shards\7\7" + std::string(16, 'n');
+const std::string greeting = "lifering-shards\10\10" + std::string(16, 'n');
 
 std::string number(std::uint64_t value) {
   std::string bytes;
