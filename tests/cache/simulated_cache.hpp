@@ -101,6 +101,8 @@ class simulated_cache {
   std::size_t value_size = 10;
   std::optional<milliseconds> expiry;
   bool database_is_down = false;
+  /// If false, a change returns with the owner's response, which is too early.
+  bool changes_wait = true;
   /// When each of the database's workers becomes free. Queries wait for a worker in the order of
   /// their arrival. If this is empty, the database's capacity is unlimited.
   std::vector<detail::instant> database_workers;
@@ -112,6 +114,12 @@ class simulated_cache {
   std::deque<std::shared_ptr<call>> calls;
 
  private:
+  struct near_copy {
+    load_id version = 0;
+    outcome value = std::string();
+    detail::instant served_until{};
+  };
+
   struct member final : single_flight::effects {
     member(simulated_cache& of, std::size_t at)
         : all(of),
@@ -175,13 +183,13 @@ class simulated_cache {
       completed.took = all.world.now - completed.began;
     }
     void count_failed_load() override { all.world.trace.add(index); }
-    load_id near_version(const std::string& key) override { return near[key].first; }
+    load_id near_version(const std::string& key) override { return near[key].version; }
     std::optional<outcome> near_value(const std::string& key, load_id version) override {
-      return near[key].first == version ? std::optional(near[key].second) : std::nullopt;
+      return near[key].version == version ? std::optional(near[key].value) : std::nullopt;
     }
     void store_near_entry(const std::string& key,
                           const lifering::cache_detail::record& copy) override {
-      near[key] = {copy.version, copy.to_result()};
+      near[key] = {copy.version, copy.to_result(), copy.served_until};
     }
     std::size_t waiting_callers() override { return callers; }
     detail::node_id own_id() override { return node().group().self(); }
@@ -191,11 +199,12 @@ class simulated_cache {
     }
 
     detail::machine& node() { return all.world.hosts[index].node.value(); }
+    detail::instant clock() const { return all.world.hosts[index].clock(); }
     void after(detail::duration pause, std::function<void()> then) {
       inputs.emplace(all.world.now + pause, std::move(then));
     }
     void work() {
-      machine.set_time(all.world.now);
+      machine.set_time(clock());
       while (!inputs.empty() && inputs.begin()->first <= all.world.now)
         inputs.extract(inputs.begin()).mapped()();
       machine.advance();
@@ -207,7 +216,7 @@ class simulated_cache {
     single_flight machine;
     std::size_t callers = 0;
     std::multimap<detail::instant, std::function<void()>> inputs;
-    std::map<std::string, std::pair<load_id, outcome>> near;
+    std::map<std::string, near_copy> near;
   };
 
   std::shared_ptr<call> get_in(single_flight::batch_id batch, std::size_t index,
@@ -215,11 +224,15 @@ class simulated_cache {
     const auto made = calls.emplace_back(std::make_shared<call>());
     made->began = world.now;
     made->oldest_allowed = removed_[key];
-    single_flight& machine = member_at(index).machine;
-    ++member_at(index).callers;
-    machine.set_time(world.now);
-    machine.get(key, world.now, world.now + timeout.value_or(settings.load_timeout), calls.size(),
-                batch);
+    member& at = member_at(index);
+    const detail::instant now = at.clock();
+    if (const near_copy& copy = at.near[key]; now < copy.served_until) {
+      made->got = copy.value;
+      return made;
+    }
+    ++at.callers;
+    at.machine.set_time(now);
+    at.machine.get(key, now, now + timeout.value_or(settings.load_timeout), calls.size(), batch);
     return made;
   }
 
@@ -229,11 +242,12 @@ class simulated_cache {
     request.waits_for_deadline = true;
     member& at = member_at(index);
     at.submit(std::move(request), [this, &at, changed](const outcome& response) {
-      if (!response) return;
-      at.after(settings.near_time + detail::duration{1}, [this, changed] {
+      const auto on_return = [this, changed, has_failed = !response] {
+        if (has_failed) return;
         for (const auto& [key, number] : changed)
           removed_[key] = std::max(removed_[key], number);
-      });
+      };
+      changes_wait ? at.machine.on_changed(response, on_return) : on_return();
     });
   }
 

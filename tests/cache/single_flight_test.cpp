@@ -760,11 +760,36 @@ TEST_CASE("no get returns a removed value, with more seeds", "[long]") {
   sweep(4, 150, {changes_and_faults});
 }
 
-TEST_CASE("simulated_cache::verify() detects a get that has returned a removed value") {
-  simulated_cache cache(1, with_replicas(1), 1, {});
-  const auto call = cache.get(0, "key");
-  call->oldest_allowed = 1;
-  cache.world.run_for(100ms);
+/// A host with a slow clock copies a value just before a host with a fast clock removes it.
+void read_during_a_removal(simulated_cache& cache) {
+  const std::string key = key_of(cache.world, 0);
+  cache.get(0, key);
+  cache.world.hosts[1].clock_rate = shard_simulator::slowest_clock;
+  cache.world.hosts[2].clock_rate = shard_simulator::fastest_clock;
+  cache.world.start(1);
+  cache.world.start(2);
+  cache.world.hosts[1].weight = cache.world.hosts[2].weight = 0;
+  cache.world.run_until_balanced();
+  for (const auto copied = cache.get(1, key); !copied->got;)
+    cache.world.run_for(5ms);
+  cache.change(2, key);
+  for (int step = 0; step < 500; ++step) {
+    cache.get(1, key);
+    cache.world.run_for(5ms);
+  }
+  REQUIRE(cache.calls.back()->oldest_allowed == 1);
+}
+
+TEST_CASE("remove() returns only after the near copies have expired, even by a slow clock") {
+  simulated_cache cache(1, with_replicas(1), 1, {.near_time = 2s});
+  read_during_a_removal(cache);
+  CHECK_NOTHROW(cache.verify());
+}
+
+TEST_CASE("the simulator finds a removed value if remove() doesn't wait for the near copies") {
+  simulated_cache cache(1, with_replicas(1), 1, {.near_time = 2s});
+  cache.changes_wait = false;
+  read_during_a_removal(cache);
   CHECK_THROWS_WITH(cache.verify(), "a removed value was returned");
 }
 

@@ -230,21 +230,17 @@ void cache_driver::cancel(const std::shared_ptr<waiting_call>& call) {
   });
 }
 
-// Executes a set(), remove() or clear(). Other members may have short-lived copies of the old
-// value, which expire within `near_time`. We don't invalidate those copies. Instead we wait a
-// little longer than `near_time` before we complete `done`.
 void cache_driver::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
     if (!takes_input_) return done->complete(failure(errc::stopped, "the cache was destroyed"));
     changes_.insert(done);
   }
-  const auto then = [self = shared_from_this(), &io = node().io(),
+  const auto then = [this, self = shared_from_this(),
                      done = std::move(done)](const result<>& ended) {
-    if (!ended) return self->end_change(done, ended);
-    const auto timer =
-        std::make_shared<asio::steady_timer>(io, duration(self->settings_.near_time) * 17 / 16);
-    timer->async_wait([self, timer, done](std::error_code) { self->end_change(done, {}); });
+    post([this, done, ended] {
+      single_flight_.on_changed(ended, [this, done, ended] { end_change(done, ended); });
+    });
   };
   request.waits_for_deadline = true;
   request.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(request), then);

@@ -78,6 +78,14 @@ void single_flight::cancel(const std::string& key, caller_id caller) {
     output_.complete_get(caller, failure(errc::canceled, "the call was canceled"), false);
 }
 
+// Other members may have copies of the old value. We don't invalidate those copies, but wait until
+// they are more than `near_time` old, even by a clock that is 6% slower than ours.
+void single_flight::on_changed(const result<>& response, std::function<void()> done) {
+  if (!response) return done();
+  const duration wait = duration(settings_.near_time) * 17 / 16 + duration{1};
+  delayed_tasks_.emplace(now_ + wait, std::move(done));
+}
+
 // The fetch keeps the key's expired result, to return it if the load fails. But a set() or remove()
 // may have replaced that result since our last lookup. So when a new caller arrives, this queries
 // the key's owner again, and drops the result if the owner has another version.

@@ -107,6 +107,9 @@ class single_flight {
   void on_loaded(load ended, result<std::string> outcome, std::optional<milliseconds> expiry);
   /// Must be called when the call of the loader with this loader_call::id has returned.
   void on_call_returned(std::uint64_t id) { loads_.end_call(id); }
+  /// Must be called with the owners' response to a set(), remove() or clear(). It calls `done` when
+  /// that operation may return. `done` must not call back into the state machine.
+  void on_changed(const result<>& response, std::function<void()> done);
   /// Fails all callers, now and later, and calls the loader no more.
   void stop();
   /// Releases the locks of the loads that have not ended. Call it after stop().
@@ -330,7 +333,8 @@ class single_flight {
   std::size_t in_flight_bytes_ = 0;
   /// The size of the requests that release_lock() has sent, and that have no response yet.
   std::size_t retrying_bytes_ = 0;
-  /// Postponed refreshes and retried releases of load locks, by the time at which they are due.
+  /// Postponed refreshes, retried releases of load locks and the completions from on_changed(), by
+  /// the time at which they are due.
   std::multimap<instant, std::function<void()>> delayed_tasks_;
 };
 
