@@ -11,6 +11,9 @@ set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_request
   control_stop "fuzz_[a-z_]+" grpc net ownership sim.sweep state_map stress)
 list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 
+# The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.
+set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade")
+
 # lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
 # A Catch2 program. OBJECT libraries don't pass their objects on, so LAYERS names each layer that it needs, directly or
@@ -102,6 +105,9 @@ function(lifering_add_test name)
     list(APPEND arg_LABELS long)
   elseif(LIFERING_SANITIZE AND NOT name MATCHES "^(${LIFERING_ALWAYS_SANITIZED})([.]|$)")
     list(APPEND arg_LABELS release)
+  endif()
+  if(LIFERING_SANITIZE MATCHES thread AND NOT name MATCHES "^(${LIFERING_SHORT_THREAD_SANITIZED})([.]|$)")
+    list(APPEND arg_LABELS long)
   endif()
   set(suites all_tests)
   if("release" IN_LIST arg_LABELS)

@@ -4,7 +4,8 @@
 #   bash tests/run.sh [ctest argument...]             short suite: safety properties and every library (a few minutes)
 #   bash tests/run.sh all [ctest argument...]         full suite, including sanitizer builds
 #   bash tests/run.sh release [ctest argument...]     packaging, other versions and processors, formal models, more sanitized tests
-#   bash tests/run.sh sanitized [ctest argument...]   short suite under AddressSanitizer and UndefinedBehaviorSanitizer
+#   bash tests/run.sh sanitized [ctest argument...]   short suite under AddressSanitizer and UndefinedBehaviorSanitizer, and the
+#                                                     main tests of threads under ThreadSanitizer
 #   bash tests/run.sh coverage [ctest argument...]    line and branch coverage of lib/
 #
 # CMakePresets.json defines each build configuration. Compiler warnings are errors, except in the short suite and in
@@ -81,7 +82,8 @@ case ${1:-} in
   sanitized)
     install_packages build test all
     build asan short_tests
-    run_tests asan --label-exclude long "${@:2}"
+    build tsan short_tests
+    run_tests "asan tsan" --label-exclude long "${@:2}"
     ;;
   coverage)
     install_packages build test all

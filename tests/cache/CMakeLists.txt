@@ -19,7 +19,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
   foreach(source IN LISTS sources)
     cmake_path(GET source STEM file)
     string(REGEX REPLACE "_test$" "" subject ${file})
-    lifering_add_cases(cache_machine.${subject} cache_machine_test "[#${file}]" ${source} LABELS unit long)
+    lifering_add_cases(cache_machine.${subject} cache_machine_test "[#${file}]" ${source} LABELS unit)
   endforeach()
   if(NOT LIFERING_SANITIZE)  # The same scenarios run under the sanitizers in the library's mode.
     lifering_add_test(cache_machine.program COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
