@@ -20,7 +20,7 @@
 //     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, to forward it only once.
 //
-// If you keep a key's state in memory, check cluster::owned_since() before you use that state.
+// To keep a key's state in memory, use <lifering/state_map.hpp>.
 //
 // Members find each other and detect failures by gossip (SWIM with Lifeguard). Each member computes
 // a consistent-hash *ring* from its own member list, so looking up the owner of a key requires no
