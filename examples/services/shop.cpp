@@ -22,6 +22,7 @@
 #include <lifering/asio.hpp>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
+#include <lifering/cache/asio.hpp>
 #include <lifering/state_map.hpp>
 
 namespace {

@@ -9,6 +9,7 @@
 #include "http_server.hpp"
 // This header comes after Boost.Asio, so that it uses Boost's Asio and not the standalone one.
 #include <lifering/asio.hpp>
+#include <lifering/cache/asio.hpp>
 
 using namespace std::chrono_literals;
 

@@ -1,8 +1,8 @@
 // Completion tokens for standalone Asio from 1.18 on, and Boost.Asio from 1.74 on. Include your
-// Asio before this header, which otherwise prefers standalone Asio. Link the library of each
-// component that you call.
+// Asio before this header, which otherwise prefers standalone Asio. <lifering/cache/asio.hpp> and
+// <lifering/ownership/asio.hpp> have the functions of those components.
 //
-//     const auto price = co_await lifering::async_get(prices, item, asio::use_awaitable);
+//     const auto left = co_await lifering::async_leave(cluster, asio::use_awaitable);
 //
 // Each `async_` function wraps the callback form of the same name (<lifering/callback.hpp>):
 //   - The completion signature is `void(Result)`. An error that the blocking form would throw is
@@ -69,11 +69,9 @@
 
 #include <chrono>
 #include <cstddef>
-#include <lifering/cache.hpp>
 #include <lifering/callback.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
-#include <lifering/ownership.hpp>
 #include <lifering/state_map.hpp>
 #include <list>
 #include <memory>
@@ -343,76 +341,6 @@ auto async_lock(state_map<T>& map, std::string_view key, Token&& token = {}) {
   return async_lock(map, key, default_timeout, std::forward<Token>(token));
 }
 
-/// Asynchronous ownership::enter(). Completes with `result<entry>`.
-template <class Token = token_detail::default_token>
-auto async_enter(ownership& keys, std::string_view key, std::chrono::milliseconds timeout,
-                 Token&& token = {}) {
-  return token_detail::async_observe<result<entry>>(
-      [&keys, key = std::string(key), timeout](auto&& done) {
-        return keys.enter(key, timeout, std::move(done));
-      },
-      std::forward<Token>(token));
-}
-template <token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
-auto async_enter(ownership& keys, std::string_view key, Token&& token = {}) {
-  return async_enter(keys, key, ownership::default_wait, std::forward<Token>(token));
-}
-
-/// Asynchronous cache::get(). Completes with `result<std::string>`.
-template <class Token = token_detail::default_token>
-auto async_get(cache& from, std::string_view key, std::optional<std::chrono::milliseconds> timeout,
-               Token&& token = {}) {
-  return token_detail::async_observe<result<std::string>>(
-      [&from, key = std::string(key), timeout](auto&& done) {
-        return from.get(key, timeout, std::move(done));
-      },
-      std::forward<Token>(token));
-}
-template <token_detail::other_than<std::optional<std::chrono::milliseconds>> Token =
-              token_detail::default_token>
-auto async_get(cache& from, std::string_view key, Token&& token = {}) {
-  return async_get(from, key, std::nullopt, std::forward<Token>(token));
-}
-
-/// Asynchronous cache::get_many(). Completes with `cache::results`.
-template <class Token = token_detail::default_token>
-auto async_get_many(cache& from, std::vector<std::string> keys,
-                    std::optional<std::chrono::milliseconds> timeout, Token&& token = {}) {
-  return token_detail::async_observe<cache::results>(
-      [&from, keys = std::move(keys), timeout](auto&& done) mutable {
-        return from.get_many(std::move(keys), timeout, std::move(done));
-      },
-      std::forward<Token>(token));
-}
-template <token_detail::other_than<std::optional<std::chrono::milliseconds>> Token =
-              token_detail::default_token>
-auto async_get_many(cache& from, std::vector<std::string> keys, Token&& token = {}) {
-  return async_get_many(from, std::move(keys), std::nullopt, std::forward<Token>(token));
-}
-
-/// Asynchronous cache::set(). Completes with `result<>`.
-template <class Token = token_detail::default_token>
-auto async_set(cache& in, std::string_view key, loaded value, Token&& token = {}) {
-  return async_call<result<>>([&in, key = std::string(key), value = std::move(value)](
-                                  auto&& done) { return in.set(key, value, std::move(done)); },
-                              std::forward<Token>(token));
-}
-
-/// Asynchronous cache::remove(). Completes with `result<>`.
-template <class Token = token_detail::default_token>
-auto async_remove(cache& from, std::string_view key, Token&& token = {}) {
-  return async_call<result<>>(
-      [&from, key = std::string(key)](auto&& done) { return from.remove(key, std::move(done)); },
-      std::forward<Token>(token));
-}
-
-/// Asynchronous cache::clear(). Completes with `result<>`.
-template <class Token = token_detail::default_token>
-auto async_clear(cache& all, Token&& token = {}) {
-  return async_call<result<>>([&all](auto&& done) { return all.clear(std::move(done)); },
-                              std::forward<Token>(token));
-}
-
 /// Asynchronous cluster::join(). Completes with `result<>`.
 template <class Token = token_detail::default_token>
 auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,
@@ -509,4 +437,3 @@ auto async_query(cluster& member, question req, Token&& token = {}) {
 
 #undef LIFERING_ASIO
 #undef LIFERING_ASIO_HAS_DEFERRED
-#undef LIFERING_ASIO_KIND

@@ -29,15 +29,15 @@
 //
 // Limits:
 //   - As with any use of the ring, two members can briefly serve the same key. If they must not,
-//     use grpc_router::dispatch().
+//     use grpc_dispatch() of <lifering/ownership/grpc.hpp>.
 //   - The owner sees the forwarding member as the call's peer, including its TLS identity.
 //     Authorize a call before you route it, or else any client can act as a member.
 //   - State in memory is stale when its key returns to a member; see cluster::owned_since().
 //   - Per-call compression and the balancer's `max_width` don't apply to forwarded calls.
 //   - The router trusts the metadata `lifering-forwarded`. If a client forges it, the member serves
 //     the call even if it doesn't own the key, and a stream doesn't end when its key moves. Remove
-//     that metadata from the calls of untrusted clients in your proxy. dispatch() is not affected:
-//     it never executes a call on a member that doesn't hold the key.
+//     that metadata from the calls of untrusted clients in your proxy. grpc_dispatch() is not
+//     affected: it never executes a call on a member that doesn't hold the key.
 #pragma once
 
 #include <grpcpp/grpcpp.h>
@@ -49,7 +49,6 @@
 #include <lifering/detail/grpc_calls.hpp>
 #include <lifering/detail/grpc_channels.hpp>
 #include <lifering/grpc/options.hpp>
-#include <lifering/ownership.hpp>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -58,6 +57,13 @@
 #include <utility>
 
 namespace lifering {
+
+class grpc_router;
+
+namespace grpc_detail {
+/// For the components' parts of this adapter.
+inline channel_pool& pool_of(grpc_router& router) noexcept;
+}  // namespace grpc_detail
 
 /// Forwards calls to the other members. It is thread-safe, and starts no threads. One router can
 /// serve all services of a gRPC server.
@@ -132,26 +138,6 @@ class grpc_router {
         context, method, key, nullptr, nullptr);
   }
 
-  /// Executes a unary call of the callback API on the member that holds its key in `keys`, which
-  /// must outlive the gRPC server. Link lifering::ownership. Returns the reactor that your method
-  /// must return. Never blocks. While a key moves, the call can be forwarded up to four times, as
-  /// ownership::enter() requires.
-  ///
-  /// On the holder, the router calls `handler(const tenure&, std::function<void(grpc::Status)>
-  /// done)` under a guard for the key. The handler must be copyable, and must neither block nor
-  /// throw. It must call `done` once, on any thread, and must not use the call afterwards. If the
-  /// guard has become invalid by then, the call counts as one whose owner has failed.
-  template <class Request, class Response, class Handler>
-  [[nodiscard]] grpc::ServerUnaryReactor* dispatch(ownership& keys,
-                                                   grpc::CallbackServerContext* context,
-                                                   std::string_view method, std::string_view key,
-                                                   const Request* request, Response* response,
-                                                   Handler handler,
-                                                   grpc_retry retry = grpc_retry::if_not_executed) {
-    return grpc_detail::start<grpc_detail::guarded_reactor<Request, Response, Handler>>(
-        target_of(context, method, key, retry), request, response, keys, std::move(handler));
-  }
-
   /// Runs a started server until the member has terminated, and returns the result of
   /// cluster::wait_for_termination(). The cluster must have been started, preferably in the phase
   /// `joining`. The steps are:
@@ -181,6 +167,8 @@ class grpc_router {
   }
 
  private:
+  friend grpc_detail::channel_pool& grpc_detail::pool_of(grpc_router& router) noexcept;
+
   /// Returns whether the call was forwarded to this member, or this member owns its key.
   bool serves_here(grpc::ServerContextBase& context, std::string_view method,
                    std::string_view key) const {
@@ -215,5 +203,9 @@ class grpc_router {
 
   grpc_detail::channel_pool pool_;
 };
+
+inline grpc_detail::channel_pool& grpc_detail::pool_of(grpc_router& router) noexcept {
+  return router.pool_;
+}
 
 }  // namespace lifering

@@ -19,6 +19,7 @@ namespace asio = boost::asio;
 
 #include <future>
 #include <lifering/asio.hpp>
+#include <lifering/cache/asio.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/testing.hpp>
 

@@ -11,6 +11,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/grpc.hpp>
+#include <lifering/ownership/grpc.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 
@@ -64,7 +65,7 @@ struct application {
 
   const std::string name;
   lifering::grpc_router& router;
-  lifering::ownership* keys = nullptr;  ///< If set, unary calls use dispatch().
+  lifering::ownership* keys = nullptr;  ///< If set, unary calls use grpc_dispatch().
   std::atomic<bool> hangs = false;
   std::atomic<const char*> write_method = "/echo.Echo/Write";
   std::atomic<int> executed = 0;
@@ -207,8 +208,8 @@ class callback_service final : public echo::Echo::CallbackService {
       });
     };
     if (app_.keys != nullptr) {
-      return app_.router.dispatch(
-          *app_.keys, call, method, request->key(), request, response,
+      return lifering::grpc_dispatch(
+          app_.router, *app_.keys, call, method, request->key(), request, response,
           [execute](const lifering::tenure&, const auto& done) { execute(done); }, retry);
     }
     if (auto* forwarded =
@@ -984,7 +985,7 @@ TEST_CASE("serve() reports readiness, and completes the running calls after the 
 
 // Exclusive ownership.
 
-TEST_CASE("dispatch() executes a call only under a valid guard on the key's holder") {
+TEST_CASE("grpc_dispatch() executes a call only under a valid guard on the key's holder") {
   three_members all({.leases = std::make_shared<lifering::testing::memory_lease_store>()});
   const std::string key = all.key_of({"b", "c"});
   const reply forwarded = all.a.call("Write", key, "fail");

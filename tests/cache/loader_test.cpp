@@ -7,6 +7,7 @@
 #include <future>
 #include <latch>
 #include <lifering/asio.hpp>
+#include <lifering/cache/asio.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>

@@ -3,6 +3,7 @@
 #include <atomic>
 #include <future>
 #include <lifering/asio.hpp>
+#include <lifering/cache/asio.hpp>
 
 #include "cache/shards/loopback.hpp"
 #include "support/catch.hpp"

@@ -8,6 +8,7 @@
 #include <boost/beast/core/tcp_stream.hpp>
 #include <boost/beast/http/empty_body.hpp>
 #include <lifering/asio.hpp>
+#include <lifering/cache/asio.hpp>
 // clang-format on
 
 #if defined(ASIO_VERSION)

@@ -19,6 +19,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/grpc.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/grpc.hpp>
 #include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <mutex>
@@ -225,8 +226,8 @@ class service final : public tenants::Tenants::CallbackService {
         return done({grpc::RESOURCE_EXHAUSTED, "the tenant has reached the limit of 10000 items"});
       acknowledge(held, request->durable(), done);
     };
-    return router_.dispatch(keys_, call, "/tenants.Tenants/Add", request->tenant(), request, reply,
-                            handle);
+    return lifering::grpc_dispatch(router_, keys_, call, "/tenants.Tenants/Add", request->tenant(),
+                                   request, reply, handle);
   }
 
   grpc::ServerUnaryReactor* List(grpc::CallbackServerContext* call,
@@ -238,8 +239,8 @@ class service final : public tenants::Tenants::CallbackService {
       list(tenant_of(held), *reply);
       done(grpc::Status::OK);
     };
-    return router_.dispatch(keys_, call, "/tenants.Tenants/List", request->tenant(), request, reply,
-                            handle, lifering::grpc_retry::if_no_response);
+    return lifering::grpc_dispatch(router_, keys_, call, "/tenants.Tenants/List", request->tenant(),
+                                   request, reply, handle, lifering::grpc_retry::if_no_response);
   }
 
   grpc::ServerUnaryReactor* Take(grpc::CallbackServerContext* call,
@@ -250,8 +251,8 @@ class service final : public tenants::Tenants::CallbackService {
       reply->set_item(take(tenant_of(held)));
       acknowledge(held, request->durable(), done);
     };
-    return router_.dispatch(keys_, call, "/tenants.Tenants/Take", request->tenant(), request, reply,
-                            handle);
+    return lifering::grpc_dispatch(router_, keys_, call, "/tenants.Tenants/Take", request->tenant(),
+                                   request, reply, handle);
   }
 
   grpc::ServerWriteReactor<tenants::ListReply>* Watch(

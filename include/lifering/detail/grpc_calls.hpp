@@ -12,7 +12,6 @@
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/grpc_channels.hpp>
-#include <lifering/ownership.hpp>
 #include <lifering/ring/hash.hpp>
 #include <map>
 #include <memory>
@@ -380,61 +379,6 @@ class unary_reactor : public unary_call<Request, Response>, public grpc::ServerU
 
  private:
   void OnDone() final { delete this; }
-};
-
-/// A unary call that runs under a guard of the ownership component, here or on the key's holder.
-template <class Request, class Response, class Handler>
-class guarded_reactor final : public unary_reactor<Request, Response> {
- public:
-  guarded_reactor(call_target target, const Request* request, Response* response, ownership& keys,
-                  Handler handler)
-      : unary_reactor<Request, Response>(std::move(target), request, response),
-        keys_(keys),
-        handler_(std::move(handler)) {}
-
-  void attempt() override {
-    keys_.enter(this->target().key, this->time_left(),
-                [this](result<entry> entered) { on_entered(std::move(entered)); });
-  }
-
- private:
-  /// While a key moves, ownership::enter() can return a member that only knows the holder.
-  static constexpr std::size_t max_hops = 4;
-
-  void on_entered(result<entry> entered) {
-    if (entered && entered->guard) return execute(std::move(entered->guard));
-    if (entered && this->hops() < max_hops) return this->forward_to(entered->holder->name);
-    if (entered) return this->retry("the call was forwarded too many times");
-    if (entered.error() == errc::empty_key || entered.error() == errc::message_too_large)
-      return this->fail({grpc::INVALID_ARGUMENT, entered.message()});
-    if (entered.error() == errc::busy)
-      return this->fail({grpc::RESOURCE_EXHAUSTED, entered.message()});
-    this->retry(entered.message());
-  }
-
-  void execute(guard granted) {
-    if (this->target().incoming.IsCancelled()) return this->fail(grpc::Status::CANCELLED);
-    guard_ = std::move(granted);
-    // The handler gets copies, because this object may be gone before the handler returns.
-    Handler handler = handler_;
-    handler(tenure(*guard_), std::function<void(grpc::Status)>(
-                                 [this](const grpc::Status& status) { on_executed(status); }));
-  }
-
-  void on_executed(const grpc::Status& status) {
-    const std::string& name = this->target().pool.members().name();
-    if (!std::exchange(guard_, {})->valid()) {
-      this->clear_response();
-      return this->on_no_response(name, 0, "member " + name + " lost ownership of the key");
-    }
-    if (this->hops() > 0) this->target().incoming.AddTrailingMetadata(served_trailer, "1");
-    this->report_served_by(name);
-    this->finish(status);
-  }
-
-  ownership& keys_;
-  const Handler handler_;
-  guard guard_;
 };
 
 /// Relays a stream of the callback API. `Reactor` is gRPC's server reactor for the kind of stream.

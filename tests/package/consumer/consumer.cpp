@@ -13,6 +13,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/compat.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <string>
 #include <system_error>
