@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control cache balancer ownership stores    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control cache balancer ownership    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower directories of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower directories of lib/cache; part of `cache`
 #   cluster_lifecycle    lib/cluster/lifecycle, the pure state machines of the facade; part of `cluster`
@@ -67,13 +67,13 @@ set(rules
   "lib/ownership/ownership.cpp   : std public base ownership"
   "lib/ownership/driver.cpp       : std impure system public base ownership"
   "lib/ownership/driver.hpp       : std impure system public base ownership"
-  "lib/ownership/stores          : std impure system public base ownership stores"
+  "lib/ownership/stores          : std impure system public base ownership"
+  "lib/ownership/testing         : std impure public base"
   "lib/ownership/records.cpp     : std public base ring ownership"
   "lib/ownership/tenure_data.hpp : std impure base"
   "lib/ownership/key_machine.hpp : std impure public base ownership"
   "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
-  "lib/stores                    : std impure system value base stores"
   "lib/swim/values               : std value base swim_values"
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
@@ -113,7 +113,7 @@ set(rules
   "tests/chaos                   : std impure system public local"
   "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
-  "tests/cache                   : std impure system public base cache local support catch asio"
+  "tests/cache                   : std impure system public base wire net cache sodium local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire cluster_lifecycle sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/datagram_stream.cpp : std net local asio"
@@ -170,7 +170,7 @@ function(kind_of include own_directory out)
     set(kind cluster_lifecycle)
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|stores|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND directory MATCHES "^(${own_directory})?$")
     set(kind "local")

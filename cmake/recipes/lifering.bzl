@@ -136,7 +136,8 @@ def _cache():
 
 def _ownership():
     driver = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
-    _component("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)])
+    layers = [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)]
+    _component("ownership", layers + [_layer("ownership_testing", ["lib/ownership/testing/*.cpp"])])
     _component("postgres", ["lib/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
     for store, more in [("etcd", ["@libsodium"]), ("kubernetes", [])]:
         _component(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"] + more, base = ":ownership")

@@ -1,4 +1,4 @@
-// An in-memory network and lease store, for testing several members in one process.
+// An in-memory network, for testing several members in one process. Link lifering::testing.
 //
 //     using lifering::testing::eventually;
 //     lifering::testing::network network;
@@ -20,7 +20,6 @@
 #include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/detail/config.hpp>
-#include <lifering/ownership/lease_store.hpp>
 #include <memory>
 #include <string>
 #include <vector>
@@ -61,60 +60,6 @@ class LIFERING_API network {
  private:
   const std::shared_ptr<state> state_;
 };
-
-/// A thread-safe lease store in memory. Share one object among the members, or give each its own
-/// client from connect(), to simulate outages for single members.
-class LIFERING_API memory_lease_store final : public lease_store {
- public:
-  /// An empty store.
-  memory_lease_store();
-  ~memory_lease_store() override;
-
-  /// Another client of the same records. It is down while it or this object is stopped.
-  std::shared_ptr<memory_lease_store> connect();
-
-  /// From now on all calls fail with errc::unreachable. The records are kept.
-  void stop();
-  /// Ends the outage.
-  void start();
-  /// Erases all records, which a real store must never do.
-  void wipe();
-
-  /// Implements lease_store::list().
-  result<std::vector<lease_record>> list(const std::string& group,
-                                         std::chrono::milliseconds timeout) override;
-  /// Implements lease_store::get().
-  result<std::vector<lease_record>> get(const std::string& group,
-                                        const std::vector<std::string>& keys,
-                                        std::chrono::milliseconds timeout) override;
-  /// Implements lease_store::write().
-  result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
-                                           std::chrono::milliseconds timeout) override;
-  /// Implements lease_store::erase().
-  result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
-                     std::chrono::milliseconds timeout) override;
-
- private:
-  struct connection;
-  std::shared_ptr<connection> connection_;
-};
-
-/// Tests a store against the rules of lease_store, and returns a message for each violated rule.
-/// `connect` must return a new client of the same store. The test makes about 3000 calls on four
-/// threads, and erases its records afterwards.
-///
-/// To test timeouts too, pass `freeze`: `freeze(true)` must make the server unresponsive, as
-/// SIGSTOP does, and `freeze(false)` must resume it.
-///
-/// Run it repeatedly on the real server. It can't detect:
-///   - writes that a crash or failover undoes;
-///   - versions that repeat after a restart or restore;
-///   - records that expire later;
-///   - reads from a replica that happens not to lag;
-///   - a write that the client retries, and then reports as rejected.
-[[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
-    const std::function<std::shared_ptr<lease_store>()>& connect,
-    const std::function<void(bool is_frozen)>& freeze = {});
 
 /// Polls `condition` until it is true. Returns false after the timeout.
 [[nodiscard]] LIFERING_API bool eventually(

@@ -2,7 +2,7 @@
 
 # These two need no socket and no thread. The simulator links them alone.
 lifering_layer(cache_shards
-  SOURCES store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp wire/codec.cpp wire/framing.cpp
+  SOURCES store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
     group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/group_view.cpp
     group/lease.cpp group/route_table.cpp group/split_brain.cpp
     shards/forwarder.cpp shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp
@@ -17,7 +17,7 @@ lifering_layer(cache SOURCES driver/cache.cpp driver/cache_driver.cpp LINKS life
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
 if(BUILD_SHARED_LIBS)
-  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers> $<TARGET_OBJECTS:lifering_wire_channel>)
+  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers>)
 endif()
 lifering_companion(cache LINKS lifering::sodium)
 target_sources(lifering-cache PRIVATE ${lower_layers})

@@ -1,6 +1,6 @@
 // The interface between the driver and the network. A carrier sends and receives a member's
 // datagrams and streams, without looking at their content. There are two: one on UDP and TCP
-// sockets, and one on a lifering::transport of the application. A stream_port uses a carrier for
+// sockets, and one on a lifering::transport of the application. The cache uses a carrier for
 // streams only.
 #pragma once
 

@@ -6,8 +6,11 @@ lifering_layer(ownership_machine
 
 lifering_layer(ownership SOURCES ownership.cpp driver.cpp stores/file.cpp LINKS lifering)
 
+# A separate object, so that only the programs that use it link it.
+lifering_layer(ownership_testing SOURCES testing/check_lease_store.cpp testing/memory_lease_store.cpp)
+
 lifering_companion(ownership)
-target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)
+target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine> $<TARGET_OBJECTS:lifering_ownership_testing>)
 
 # A store that has a dependency is a separate library, and is built where that is found.
 lifering_require(LIFERING_POSTGRES lifering::postgres "libpq 14 or later" PostgreSQL::PostgreSQL)

@@ -1,3 +1,3 @@
 # <lifering/testing.hpp>. It is a separate object, so that only programs that use it link it.
 
-lifering_layer(testing SOURCES check_lease_store.cpp memory_lease_store.cpp network.cpp USES base LINKS Threads::Threads)
+lifering_layer(testing SOURCES network.cpp USES base LINKS Threads::Threads)

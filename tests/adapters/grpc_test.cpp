@@ -12,6 +12,7 @@
 #include <lifering/detail/extension.hpp>
 #include <lifering/grpc.hpp>
 #include <lifering/ownership/grpc.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 

@@ -7,6 +7,7 @@
 #include <lifering/cluster/routing.hpp>
 #include <lifering/control.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/ring_client.hpp>
 #include <lifering/testing.hpp>
 #include <map>

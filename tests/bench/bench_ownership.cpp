@@ -16,6 +16,7 @@
 #include <deque>
 #include <lifering/balancer.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <random>
 #include <semaphore>

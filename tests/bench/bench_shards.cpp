@@ -14,6 +14,7 @@
 #include <deque>
 #include <lifering/cache.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <thread>
 

@@ -4,6 +4,7 @@
 #include <atomic>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <stdexcept>
 

@@ -4,7 +4,7 @@ import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 COMPONENTS = {
-    "ownership": ["lib/ownership", "lib/stores", "include/lifering/ownership*"],
+    "ownership": ["lib/ownership", "include/lifering/ownership*"],
     "cache": ["lib/cache", "include/lifering/cache*"],
     "balancer": ["lib/balancer", "include/lifering/balancer*"],
     "control": ["lib/control", "lib/proxies", "include/lifering/control*"],

@@ -2,7 +2,6 @@
 #include <asio/executor_work_guard.hpp>
 
 #include "net/fake_transport.hpp"
-#include "net/stream_port.hpp"
 #include "support/name_server.hpp"
 #include "wire/codec.hpp"
 
@@ -100,17 +99,6 @@ TEST_CASE("only a transport that authenticates peers silences the warning about 
   const bool authenticates = GENERATE(false, true);
   faked_member test(slow_options(), {.authenticates_peers = authenticates});
   CHECK(test.log.contains("without an encryption key") != authenticates);
-}
-
-TEST_CASE(
-    "a component cannot open a plain TCP port if the member's transport authenticates peers") {
-  asio::io_context context;
-  const auto network = std::make_shared<fake_transport>();
-  const lifering::options member{.transport = network};
-  const auto open = [&] { stream_port(context, member, address_of("127.0.0.1:0"), "bind", {}); };
-  CHECK_NOTHROW(open());
-  network->properties.authenticates_peers = true;
-  CHECK_THROWS_AS(open(), std::system_error);
 }
 
 TEST_CASE(

@@ -10,6 +10,7 @@
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <string>

@@ -6,6 +6,7 @@
 #include <future>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/routing.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <thread>
 
 #include "ownership/test_member.hpp"

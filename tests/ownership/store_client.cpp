@@ -29,6 +29,7 @@
 #include <atomic>
 #include <ctime>
 #include <iostream>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <optional>
 #include <sstream>

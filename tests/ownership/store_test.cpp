@@ -3,6 +3,7 @@
 #include <atomic>
 #include <filesystem>
 #include <future>
+#include <lifering/ownership/testing.hpp>
 #include <thread>
 
 #include "ownership/test_member.hpp"

@@ -6,6 +6,7 @@
 
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 
 #include "support/log_recorder.hpp"

@@ -13,6 +13,7 @@
 #include <lifering/cluster/transport.hpp>
 #include <lifering/control.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/ring_client.hpp>
 #include <lifering/testing.hpp>
 #include <map>

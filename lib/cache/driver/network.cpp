@@ -108,8 +108,8 @@ struct network::connection final : net::connection_user, std::enable_shared_from
   liveness peer_liveness;  ///< Tracks whether the peer still confirms our messages.
   const instant began = clock_now();
   /// The connection is closed unless it is authenticated by then.
-  instant deadline = began + (dialed ? net::stream_port::connect_timeout
-                                     : net::stream_port::authentication_timeout);
+  instant deadline =
+      began + (dialed ? stream_port::connect_timeout : stream_port::authentication_timeout);
   bool owes_receipt = false;  ///< We have read a message that we have yet to confirm to the peer.
   std::vector<char> input;
   std::size_t filled = 0;  ///< The number of bytes in `input` that are yet to be decoded.
@@ -140,7 +140,7 @@ network::network(asio::io_context& io, const lifering::options& member, const en
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;
   const auto is_unproven = [](auto& at) { return !at->dialed && !at->frames.is_authenticated(); };
-  if (std::ranges::count_if(connections_, is_unproven) == net::stream_port::max_unauthenticated)
+  if (std::ranges::count_if(connections_, is_unproven) == stream_port::max_unauthenticated)
     close(*std::ranges::find_if(connections_, is_unproven));
   if (connections_.size() >= max_connections) return;
   connections_.push_back(

@@ -21,8 +21,8 @@
 #include <string>
 #include <vector>
 
+#include "cache/driver/stream_port.hpp"
 #include "cache/wire/framing.hpp"
-#include "net/stream_port.hpp"
 
 namespace lifering::cache_detail {
 
@@ -55,7 +55,7 @@ class network {
   network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
           const credentials& identity, listener& events);
 
-  const net::stream_port& port() const { return port_; }
+  const stream_port& port() const { return port_; }
   /// Begins to accept. From then on, the io_context must run until stop() has had its effect.
   void start() { port_.start(); }
 
@@ -110,7 +110,7 @@ class network {
   listener& events_;  ///< Is told of connections, received messages and errors.
   /// How long a peer may take to respond to a handshake or a message.
   const duration response_timeout_;
-  net::stream_port port_;         ///< Listens on our port, and makes outgoing connections.
+  stream_port port_;              ///< Listens on our port, and makes outgoing connections.
   std::set<std::string> wanted_;  ///< The addresses to which we keep a connection.
   /// The hash of each group member's secret, by which we authenticate that member.
   std::map<node_id, std::uint64_t> commitments_;

@@ -38,8 +38,8 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
                      "a service named '" + settings.name +
                          "' already exists on this member; set a unique cache_node_options::name"});
   }
-  return net::stream_port::bind_address(settings.bind, monitor(members).settings(),
-                                        monitor(members).local_address(), default_port_offset);
+  return stream_port::bind_address(settings.bind, monitor(members).settings(),
+                                   monitor(members).local_address(), default_port_offset);
 }
 
 /// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.

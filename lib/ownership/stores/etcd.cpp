@@ -16,8 +16,7 @@ using std::chrono::milliseconds;
 /// The gateway encodes all keys and values in base64.
 std::string from_base64(const std::string& text) {
   if (auto bytes = base::from_base64(text)) return *std::move(bytes);
-  throw stores::store_error{errc::unreachable,
-                            "etcd: failed to parse the response: invalid base64"};
+  throw store_error{errc::unreachable, "etcd: failed to parse the response: invalid base64"};
 }
 
 /// The conditions for a transaction that are true if the key has that version. The version is a

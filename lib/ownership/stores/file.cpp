@@ -16,13 +16,12 @@
 
 #include "base/system/replace_file.hpp"
 #include "base/text.hpp"
-#include "stores/support.hpp"
+#include "ownership/stores/support.hpp"
 
 namespace lifering::ownership_detail {
 namespace {
 
 namespace fs = std::filesystem;
-using namespace stores;
 using std::chrono::milliseconds;
 
 class file_store final : public lease_store {

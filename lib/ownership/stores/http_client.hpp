@@ -16,11 +16,9 @@
 #include "base/system/sockets.hpp"
 #include "base/text.hpp"
 #include "base/threads/thread.hpp"
-#include "stores/host_lookups.hpp"
+#include "ownership/stores/host_lookups.hpp"
 
 namespace lifering::ownership_detail {
-
-using namespace stores;
 
 /// The servers of one store, any of which can take any request, and the TLS files for them.
 struct http_servers {

@@ -14,6 +14,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/compat.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 #include <string>
 #include <system_error>

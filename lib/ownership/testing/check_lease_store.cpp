@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <atomic>
 #include <future>
-#include <lifering/testing.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <mutex>
 #include <random>
 #include <set>

@@ -9,9 +9,9 @@
 #include <string_view>
 
 #include "base/text.hpp"
-#include "stores/postgres_connector.hpp"
+#include "ownership/stores/postgres_connector.hpp"
 
-namespace lifering::stores {
+namespace lifering::ownership_detail {
 
 /// Throws std::system_error unless libpq can parse the text.
 inline void check_connection_string(const std::string& text) {
@@ -149,4 +149,4 @@ class postgres_pool {
   connection_pool<postgres_connection> connections_;
 };
 
-}  // namespace lifering::stores
+}  // namespace lifering::ownership_detail

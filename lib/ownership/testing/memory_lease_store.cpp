@@ -1,7 +1,7 @@
 // testing::memory_lease_store, which keeps lease records in a map.
 #include <atomic>
 #include <cstdint>
-#include <lifering/testing.hpp>
+#include <lifering/ownership/testing.hpp>
 #include <map>
 
 #include "base/threads/mutex.hpp"

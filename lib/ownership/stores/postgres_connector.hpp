@@ -15,9 +15,9 @@
 #include <string>
 #include <vector>
 
-#include "stores/host_lookups.hpp"
+#include "ownership/stores/host_lookups.hpp"
 
-namespace lifering::stores {
+namespace lifering::ownership_detail {
 
 using postgres_handle = std::unique_ptr<PGconn, decltype(&PQfinish)>;
 using postgres_options = std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)>;
@@ -218,4 +218,4 @@ class postgres_connector {
   std::atomic<std::size_t> last_used_{0};  ///< The index of the host to which we last connected.
 };
 
-}  // namespace lifering::stores
+}  // namespace lifering::ownership_detail

@@ -14,7 +14,7 @@
 #include "base/system/clock_and_seed.hpp"
 #include "base/threads/mutex.hpp"
 
-namespace lifering::stores {
+namespace lifering::ownership_detail {
 
 /// A version that no record has had before, even in a store that was restored from a backup.
 inline std::string random_version() {
@@ -94,4 +94,4 @@ class connection_pool {
   std::vector<std::unique_ptr<Connection>> idle_ LIFERING_GUARDED_BY(mutex_);
 };
 
-}  // namespace lifering::stores
+}  // namespace lifering::ownership_detail

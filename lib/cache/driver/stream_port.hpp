@@ -12,7 +12,7 @@
 #include "base/allow_list.hpp"
 #include "net/carrier.hpp"
 
-namespace lifering::net {
+namespace lifering::cache_detail {
 
 /// Accepts and makes connections, through the member's transport if that has another port. Use it
 /// on the one thread that runs its io_context.
@@ -27,7 +27,7 @@ class stream_port {
   static constexpr std::ptrdiff_t max_unauthenticated = 128;
 
   struct handlers {
-    std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
+    std::function<void(std::unique_ptr<net::connection>, const endpoint& from)> accepted;
     /// We have closed a connection whose source is outside of `options::allow`.
     std::function<void(const std::string& warning)> rejected;
     std::function<void(std::error_code)> accept_failed;
@@ -46,14 +46,14 @@ class stream_port {
   stream_port(asio::io_context& io, const options& member, const endpoint& bind, const char* option,
               handlers given)
       : allow_(member.allow), handlers_(std::move(given)), strand_(io.get_executor()) {
-    const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
+    const auto accepted = [this](std::unique_ptr<net::connection> made, const endpoint& from) {
       if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
       const std::string address = from.to_string();
       handlers_.rejected("connections from " + address.substr(0, address.rfind(':')) +
                          " are rejected by the allow list (--allow). If this is the address of "
                          "a sidecar proxy, exclude lifering's ports from the service mesh");
     };
-    const carrier::settings with{
+    const net::carrier::settings with{
         strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};
     const auto custom = member.transport ? member.transport->another_port() : nullptr;
     if (!custom && member.transport && member.transport->traits().authenticates_peers) {
@@ -62,8 +62,8 @@ class stream_port {
                            ": the custom transport must implement another_port(). Falling back to "
                            "plain sockets would bypass the transport's authentication"});
     }
-    throw_if(custom ? open_transport(custom, bind, with, carrier_)
-                    : open_sockets(bind, option, with, carrier_));
+    throw_if(custom ? net::open_transport(custom, bind, with, carrier_)
+                    : net::open_sockets(bind, option, with, carrier_));
   }
 
   /// The address at which peers reach us: `advertise`, or else the port's own, with the IP address
@@ -77,7 +77,8 @@ class stream_port {
   }
 
   /// Returns a connection that is not connected yet, or null and an error.
-  std::unique_ptr<connection> make_connection(const std::string& address, std::error_code& error) {
+  std::unique_ptr<net::connection> make_connection(const std::string& address,
+                                                   std::error_code& error) {
     const auto target = endpoint::parse(address);
     if (!target) error = errc::invalid_address;
     return target ? carrier_->make_connection(*target, error) : nullptr;
@@ -89,17 +90,17 @@ class stream_port {
   void close() { carrier_->close(); }
 
   endpoint local() const { return carrier_->local(); }
-  const io::executor& strand() const { return strand_; }
-  pending_operations& pending() { return pending_; }
+  const net::io::executor& strand() const { return strand_; }
+  net::pending_operations& pending() { return pending_; }
 
  private:
   const base::allow_list allow_;
   const handlers handlers_;
-  const io::executor strand_;
+  const net::io::executor strand_;
   /// Counts the asynchronous operations of the connections that have yet to complete.
-  pending_operations pending_{strand_};
-  counters unused_counters_;  ///< A carrier requires these, but they are never read.
-  std::unique_ptr<carrier> carrier_;
+  net::pending_operations pending_{strand_};
+  net::counters unused_counters_;  ///< A carrier requires these, but they are never read.
+  std::unique_ptr<net::carrier> carrier_;
 };
 
-}  // namespace lifering::net
+}  // namespace lifering::cache_detail

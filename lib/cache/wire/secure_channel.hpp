@@ -1,4 +1,4 @@
-// The bytes of one connection on a component's own port: handshake, frames and encryption. It uses
+// The bytes of one connection between cache nodes: handshake, frames and encryption. It uses
 // no socket and no clock.
 //
 //     dialer                    acceptor
@@ -23,9 +23,9 @@
 #include <string>
 #include <string_view>
 
-namespace lifering::wire {
+namespace lifering::cache_detail {
 
-/// The protocol that a component uses on its port. lib/protocols.md has the rules for versions.
+/// The protocol that runs on a channel. lib/protocols.md has the rules for versions.
 struct channel_protocol {
   /// The first bytes of the greeting. They must not be a prefix of another protocol's magic.
   std::string_view magic;
@@ -94,4 +94,4 @@ class secure_channel {
   result<> status_;
 };
 
-}  // namespace lifering::wire
+}  // namespace lifering::cache_detail

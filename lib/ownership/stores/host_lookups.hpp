@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "base/threads/thread.hpp"
-#include "stores/support.hpp"
+#include "ownership/stores/support.hpp"
 
-namespace lifering::stores {
+namespace lifering::ownership_detail {
 
 struct host_addresses {
   std::vector<std::string> addresses{};  ///< IP addresses as text, without brackets.
@@ -81,4 +81,4 @@ class host_lookups {
   std::map<std::string, std::future<host_addresses>> lookups_ LIFERING_GUARDED_BY(mutex_);
 };
 
-}  // namespace lifering::stores
+}  // namespace lifering::ownership_detail

@@ -1,15 +1,15 @@
 // The secure channel, between two ends in memory.
-#include "wire/encryption/secure_channel.hpp"
+#include "cache/wire/secure_channel.hpp"
 
 #include <sodium.h>
 
 #include <utility>
 
 #include "base/bytes.hpp"
-#include "keys.hpp"
 #include "support/catch.hpp"
+#include "wire/keys.hpp"
 
-namespace lifering::wire::channel_tests {
+namespace lifering::cache_detail::channel_tests {
 namespace {
 
 using frames = std::vector<std::string>;
@@ -23,7 +23,7 @@ constexpr channel_protocol echo{.magic = "echo",
 
 std::shared_ptr<keyring> keyring_with(std::uint8_t key,
                                       encryption_mode mode = encryption_mode::require) {
-  return testing::test_keyring(mode, {key});
+  return wire::testing::test_keyring(mode, {key});
 }
 
 std::string with_length(const std::string& body) {
@@ -210,7 +210,7 @@ TEST_CASE("a channel detects that its encryption key has been replaced or remove
   const auto keys = keyring_with(1);
   channel_pair ends(keys, keys), opening(keys, keys);
   REQUIRE(ends.shake_hands());
-  keys->add(testing::test_key_text(2));
+  keys->add(wire::testing::test_key_text(2));
   CHECK(ends.dialer.encryption_is_current());
   keys->use(keys->ids()[1]);
   CHECK_FALSE(ends.dialer.encryption_is_current());
@@ -234,4 +234,4 @@ TEST_CASE("an unencrypted channel detects that encryption has been turned on") {
 }
 
 }  // namespace
-}  // namespace lifering::wire::channel_tests
+}  // namespace lifering::cache_detail::channel_tests
