@@ -105,6 +105,8 @@ set(rules
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
   "tests/control                 : std impure system public base client cluster control local support catch"
+  "tests/client                  : std impure system public base client cluster control support catch"
+  "tests/testing                 : std impure system public cluster support catch"
   "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"

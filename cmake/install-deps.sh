@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs any missing Debian or Ubuntu packages that are required to build or test lifering.
 #
-#   cmake/install-deps.sh build          dependencies of the libraries and command-line tools
+#   cmake/install-deps.sh core           dependencies of the core, the cache, ownership and the balancer
+#   cmake/install-deps.sh build          dependencies of all libraries except the stores, and of the command-line tools
 #   cmake/install-deps.sh build test     also the dependencies of the short test suite
 #   cmake/install-deps.sh build test all also the dependencies of the full test suite
 #   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all stores
@@ -12,10 +13,11 @@
 set -euo pipefail
 
 # Where releases differ in a package's name, a|b stands for the first that this one has.
-build=(
+core=(
   g++ cmake ninja-build libasio-dev 'libc-ares-dev|libcares-dev' libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev
-  libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev 'pkg-config|pkgconf'
+  'pkg-config|pkgconf'
 )
+build=("${core[@]}" libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev)
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
   chromium clang clang-format curl libbenchmark-dev libclang-rt-dev prometheus spin
@@ -31,11 +33,12 @@ release=(
   buildah clang-tidy curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
 )
 
-# The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.
-build_for_dnf=(
+# The groups `core`, `build` and `test` by the names of Fedora, and of RHEL with EPEL.
+core_for_dnf=(
   gcc-c++ cmake ninja-build asio-devel c-ares-devel protobuf-devel protobuf-lite-devel protobuf-compiler libsodium-devel
-  spdlog-devel xxhash-devel cli11-devel cpp-httplib-devel libmicrohttpd-devel json-devel pkgconf-pkg-config
+  spdlog-devel pkgconf-pkg-config
 )
+build_for_dnf=("${core_for_dnf[@]}" xxhash-devel cli11-devel cpp-httplib-devel libmicrohttpd-devel json-devel)
 test_for_dnf=(catch-devel ccache python3)
 
 log() { echo "lifering: $*" >&2; }
@@ -46,13 +49,14 @@ only_check=false
 for group in "$@"; do
   case $group in
     --check) only_check=true ;;
+    core) wanted+=("${core[@]}") wanted_for_dnf+=("${core_for_dnf[@]}") ;;
     build) wanted+=("${build[@]}") wanted_for_dnf+=("${build_for_dnf[@]}") ;;
     test) wanted+=("${test[@]}") wanted_for_dnf+=("${test_for_dnf[@]}") ;;
     all) wanted+=("${all[@]}") ;;
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
     *)
-      log "unknown package group '$group': expected 'build', 'test', 'all', 'package' or 'release'."
+      log "unknown package group '$group': expected 'core', 'build', 'test', 'all', 'package' or 'release'."
       exit 2
       ;;
   esac

@@ -1,6 +1,6 @@
-# The layers, from the ground up, and the one library that users link.
+# The layers of the core, from the ground up, form lifering::lifering. Each component is a library beside it.
 
-foreach(layer base ring swim wire net cluster client testing)
+foreach(layer base ring swim wire net cluster)
   add_subdirectory(${layer})
 endforeach()
 
@@ -44,6 +44,8 @@ target_link_libraries(lifering-grpc INTERFACE lifering)
 set_target_properties(lifering-grpc PROPERTIES EXPORT_NAME grpc)
 
 add_subdirectory(balancer)
+add_subdirectory(client)
+add_subdirectory(testing)
 if(LIFERING_CONTROL)
   add_subdirectory(control)
 endif()

@@ -111,7 +111,7 @@ class Lifering(ConanFile):
         # Header-only. The user requires and links gRPC.
         self.cpp_info.components["grpc"].requires = ["core"]
 
-        for component, links in {"balancer": ["protobuf::libprotobuf"], **self._chosen_components()}.items():
+        for component, links in {"balancer": ["protobuf::libprotobuf"], "client": [], "testing": [], **self._chosen_components()}.items():
             info = self.cpp_info.components[component]
             info.libs = [f"lifering-{component}"]
             info.defines = [f"LIFERING_{component.upper()}"]

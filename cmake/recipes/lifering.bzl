@@ -91,7 +91,7 @@ def _core():
         includes = ["generated", "lib"],
     )
     lifecycle = ["lib/cluster/lifecycle/*.cpp"]
-    layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "client", "testing"]]
+    layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net"]]
     layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = lifecycle)]
     _library(
         "lifering",
@@ -151,6 +151,8 @@ def lifering_targets():
     driver = ["lib/balancer/balancer.cpp"]
     layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]
     _component("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
+    _component("client", [_layer("client", ["lib/client/*.cpp"])])
+    _component("testing", [_layer("testing", ["lib/testing/*.cpp"])])
     _component("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])
 
     # Header-only. The user's target depends on gRPC.

@@ -7,16 +7,16 @@ function(guide_program name)
 endfunction()
 
 # tutorial.md and grpc.md
-guide_program(keep_state)
+guide_program(keep_state LINKS lifering::testing)
 
 # proxies.md
 if(LIFERING_CONTROL)
-  guide_program(outside_client LINKS lifering::control)
+  guide_program(outside_client LINKS lifering::client lifering::testing lifering::control)
 endif()
 
 # building.md
-guide_program(log_to_spdlog LINKS lifering::spdlog)
-guide_program(service_test)
+guide_program(log_to_spdlog LINKS lifering::testing lifering::spdlog)
+guide_program(service_test LINKS lifering::testing)
 
 if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
@@ -24,15 +24,15 @@ endif()
 
 # affinity.md
 if(TARGET lifering::cache)
-  guide_program(zone_local LINKS lifering::cache)
+  guide_program(zone_local LINKS lifering::testing lifering::cache)
 endif()
 
 # deploying.md
-guide_program(encrypted)
+guide_program(encrypted LINKS lifering::testing)
 
 # placements.md
 guide_program(rack_replicas)
-guide_program(one_hop_dht)
+guide_program(one_hop_dht LINKS lifering::testing)
 if(LIFERING_COMPAT)
   guide_program(cdn_origin LINKS lifering::compat)
 endif()

@@ -2,13 +2,18 @@
 
 set(carriers operations.cpp transport_carrier.cpp
   sockets/socket_carrier.cpp sockets/tcp_connection.cpp sockets/udp_socket.cpp)
+set(lookups dns/name_lookup.cpp dns/queries.cpp dns/seed.cpp)
 
 lifering_layer(net
   SOURCES
     ${carriers} advertise.cpp datagram_pool.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp tcp_transport.cpp
-    dns/name_lookup.cpp dns/queries.cpp dns/resolver.cpp dns/seed.cpp
+    ${lookups} dns/resolver.cpp
   USES base swim wire
   LINKS lifering::cares Threads::Threads)
 
-# The cache uses the carriers too, which a shared lifering doesn't export.
+# The cache uses the carriers too, and the client the lookups. A shared lifering exports neither.
 lifering_private_objects(lifering_net_carriers ${carriers})
+lifering_private_objects(lifering_net_lookups ${lookups})
+if(BUILD_SHARED_LIBS)
+  target_link_libraries(lifering_net_lookups PRIVATE lifering::cares)
+endif()

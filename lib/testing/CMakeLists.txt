@@ -1,3 +1,4 @@
-# <lifering/testing.hpp>. It is a separate object, so that only programs that use it link it.
+# lifering::testing, the in-memory network: a separate library on top of lifering::lifering.
 
-lifering_layer(testing SOURCES network.cpp USES base LINKS Threads::Threads)
+lifering_layer(testing SOURCES network.cpp USES base)
+lifering_companion(testing)

@@ -1,16 +1,17 @@
 # What a service expects of the library: the header-only adapters for Asio and gRPC, and the handling of its deadlines.
 
 if(LIFERING_CACHE AND LIFERING_CONTROL AND LIFERING_OWNERSHIP)
-  lifering_test(timeouts SOURCES timeouts_test.cpp LINKS lifering::cache lifering::control lifering::ownership LABELS unit long WAITS)
+  lifering_test(timeouts SOURCES timeouts_test.cpp
+    LINKS lifering::client lifering::testing lifering::cache lifering::control lifering::ownership LABELS unit long WAITS)
 endif()
 
 if(LIFERING_CACHE)
-  lifering_test(asio SOURCES asio_test.cpp LINKS lifering::cache WAITS)
+  lifering_test(asio SOURCES asio_test.cpp LINKS lifering::testing lifering::cache WAITS)
 
   find_path(LIFERING_BOOST_INCLUDE_DIR boost/asio.hpp)  # A package of the headers alone has no file for find_package().
   mark_as_advanced(LIFERING_BOOST_INCLUDE_DIR)
   if(LIFERING_BOOST_INCLUDE_DIR AND NOT LIFERING_SANITIZE MATCHES thread)
-    lifering_test(boost_asio SOURCES asio_test.cpp LINKS lifering::cache LABELS unit long WAITS)
+    lifering_test(boost_asio SOURCES asio_test.cpp LINKS lifering::testing lifering::cache LABELS unit long WAITS)
     target_include_directories(boost_asio_test SYSTEM PRIVATE ${LIFERING_BOOST_INCLUDE_DIR})
     target_compile_definitions(boost_asio_test PRIVATE LIFERING_TEST_BOOST)
   endif()
@@ -30,7 +31,8 @@ if(NOT LIFERING_HAS_GRPC OR NOT TARGET lifering::ownership)
 endif()
 
 lifering_grpc_service(echo_protocol echo.proto)
-lifering_test(grpc SOURCES grpc_test.cpp LINKS echo_protocol lifering::grpc lifering::ownership LABELS unit long WAITS)
+lifering_test(grpc SOURCES grpc_test.cpp
+  LINKS lifering::testing echo_protocol lifering::grpc lifering::ownership LABELS unit long WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND NOT LIFERING_SANITIZE)
@@ -43,7 +45,7 @@ endif()
 
 if(TARGET echo_member AND TARGET lifering::cache AND TARGET lifering::control AND TARGET lifering-cli)
   lifering_program(one_ring_member SOURCES one_ring_member.cpp
-    LINKS echo_protocol lifering::grpc lifering::balancer lifering::cache lifering::control lifering::ownership)
+    LINKS lifering::client echo_protocol lifering::grpc lifering::balancer lifering::cache lifering::control lifering::ownership)
   lifering_add_test(one_ring
     COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/one_ring_test.py $<TARGET_FILE:one_ring_member> $<TARGET_FILE:lifering-cli>
     LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")

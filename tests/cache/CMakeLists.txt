@@ -4,13 +4,15 @@ if(NOT LIFERING_CACHE)
   return()
 endif()
 
-lifering_test(cache_basics SOURCES basics_test.cpp driver_test.cpp LINKS lifering::cache WAITS)
-lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
-lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::cache LABELS long WAITS)
+lifering_test(cache_basics SOURCES basics_test.cpp driver_test.cpp LINKS lifering::testing lifering::cache WAITS)
+lifering_test(cache SOURCES loader_test.cpp members_test.cpp
+  LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
+lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::testing lifering::cache LABELS long WAITS)
 # This test replaces malloc_trim(), so it needs a separate program.
 lifering_test(cache_drivers SOURCES network_test.cpp node_driver_test.cpp stream_port_test.cpp
-  LINKS lifering_cache_internals LABELS long WAITS)
-lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
+  LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
+lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp
+  LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   set(sources shards/framing_test.cpp shards/group_test.cpp shards/limits_test.cpp shards/memory_store_test.cpp

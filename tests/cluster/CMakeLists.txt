@@ -19,20 +19,20 @@ lifering_test(cluster_unit
 
 lifering_test(cluster_facade
   SOURCES callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
-    handoff_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp testing_test.cpp
+    handoff_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
     extension_test.cpp lifecycle_test.cpp readiness_test.cpp routing_test.cpp upgrade_test.cpp
-  LINKS lifering::lifering lifering_usage
+  LINKS lifering::testing lifering::lifering lifering_usage
   WAITS)
 
 # A separate program, so that the short run needn't compile it.
 lifering_test(cluster_details
   SOURCES driver_test.cpp stateful_service_test.cpp
-  LINKS lifering::lifering lifering_usage
+  LINKS lifering::testing lifering::lifering lifering_usage
   LABELS unit long
   WAITS)
 
-lifering_test(state_map SOURCES state_map_test.cpp LINKS lifering::lifering WAITS)
+lifering_test(state_map SOURCES state_map_test.cpp LINKS lifering::testing lifering::lifering WAITS)
 
 # Has a time limit, so it runs alone, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)

@@ -5,19 +5,19 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
-lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp health_response_test.cpp
+lifering_test(control_access SOURCES access_test.cpp environment_test.cpp health_response_test.cpp
   LAYERS base control LINKS lifering::lifering)
 lifering_test(control
-  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp evaluate_health_test.cpp routes_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp diagnosis_test.cpp evaluate_health_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
-  LINKS lifering_agents
+  LINKS lifering::testing lifering_agents
   LABELS process long
   WAITS)
 lifering_test(control_stop SOURCES shutdown_test.cpp LAYERS base LINKS lifering::control WAITS)
 
 if(TARGET lifering::ownership)
   lifering_test(control_holders SOURCES holders_test.cpp
-    LINKS lifering::control lifering::ownership lifering_agents
+    LINKS lifering::testing lifering::control lifering::ownership lifering_agents
     LABELS process long
     WAITS)
   add_dependencies(control_holders_test lifering-cli)
@@ -48,17 +48,13 @@ if(NOT LIFERING_SANITIZE)
   endif()
 endif()
 add_dependencies(control_test lifering-cli)
-target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>"
-  LIFERING_EXAMPLES="${PROJECT_SOURCE_DIR}/examples" LIFERING_FOLLOW_RING="${CMAKE_CURRENT_SOURCE_DIR}/follow_ring.py")
+target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
 if(TARGET ring_from_consul)
   add_dependencies(control_test ring_from_consul)
   target_compile_definitions(control_test PRIVATE LIFERING_RING_FROM_CONSUL="$<TARGET_FILE:ring_from_consul>")
 endif()
 
 if(NOT LIFERING_SANITIZE)
-  lifering_add_test(control.python_client
-    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ring_client_test.py ${PROJECT_SOURCE_DIR}/examples/basics
-    LABELS process long WAITS)
   lifering_add_test(control.page
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py $<TARGET_FILE:lifering-agent>
     LABELS process long

@@ -8,6 +8,8 @@ COMPONENTS = {
     "cache": ["lib/cache", "include/lifering/cache*"],
     "balancer": ["lib/balancer", "include/lifering/balancer*"],
     "control": ["lib/control", "lib/proxies", "include/lifering/control*"],
+    "client": ["lib/client", "include/lifering/ring_client*"],
+    "testing": ["lib/testing", "include/lifering/testing*"],
     "compat": ["lib/compat", "include/lifering/compat*"],
     "grpc": ["include/lifering/grpc*", "include/lifering/detail/grpc*"],
     "Command-line tools": ["lib/programs"],

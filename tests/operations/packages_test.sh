@@ -19,7 +19,7 @@ mkdir /components && cd /components
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.22)
 project(components LANGUAGES CXX)
-set(components balancer cache compat control etcd kubernetes ownership postgres)
+set(components balancer cache client compat control etcd kubernetes ownership postgres testing)
 find_package(lifering REQUIRED COMPONENTS ${components})
 list(TRANSFORM components PREPEND lifering::)
 add_executable(components components.cpp)

@@ -13,14 +13,15 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
   endforeach()
 endif()
 
-lifering_test(ownership SOURCES ownership_test.cpp driver_test.cpp store_test.cpp LINKS lifering::ownership WAITS)
+lifering_test(ownership SOURCES ownership_test.cpp driver_test.cpp store_test.cpp
+  LINKS lifering::testing lifering::ownership WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON)
   return()
 endif()
 
-lifering_program(store_client SOURCES store_client.cpp LINKS lifering::ownership ${CMAKE_DL_LIBS})
+lifering_program(store_client SOURCES store_client.cpp LINKS lifering::testing lifering::ownership ${CMAKE_DL_LIBS})
 target_include_directories(store_client PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 
 # store_tests(<store> <class of servers_test.py> <suffix of the ctest entry> [<property> <value>...])

@@ -27,9 +27,10 @@ build_with_cmake() {
   cat >CMakeLists.txt <<END
 cmake_minimum_required(VERSION 3.22)
 project(service LANGUAGES CXX)
-find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc ${components[*]})
+find_package(lifering CONFIG REQUIRED COMPONENTS balancer client grpc testing ${components[*]})
 add_executable(service all_components.cpp)
-target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::grpc ${components[*]/#/lifering::})
+target_link_libraries(service PRIVATE lifering::lifering lifering::balancer lifering::client lifering::grpc lifering::testing
+  ${components[*]/#/lifering::})
 END
   cmake -S . -B build -G Ninja "$@"
   cmake --build build
@@ -146,7 +147,7 @@ bazel_dep(name = "lifering")
 local_path_override(module_name = "lifering", path = "lifering")
 END
   echo "cc_binary(name = 'service', srcs = ['all_components.cpp'],
-    deps = ['@lifering//:' + component for component in 'balancer grpc ${components[*]}'.split(' ')])" >BUILD.bazel
+    deps = ['@lifering//:' + component for component in 'balancer client grpc testing ${components[*]}'.split(' ')])" >BUILD.bazel
   "$tools/bin/bazel" build //:service
   ln -sfn bazel-bin build
 }

@@ -122,6 +122,6 @@ lifering_program(measure_agents SOURCES measure_agents.cpp LINKS lifering_agents
 if(LIFERING_CONTROL AND TARGET lifering::cache AND TARGET lifering::ownership AND TARGET lifering::balancer
     AND NOT LIFERING_SANITIZE)
   lifering_test(host_process SOURCES host_process_test.cpp
-    LINKS lifering::control lifering::cache lifering::ownership lifering::balancer
+    LINKS lifering::client lifering::testing lifering::control lifering::cache lifering::ownership lifering::balancer
     LABELS process long WAITS)
 endif()

@@ -15,6 +15,7 @@
 #include <lifering/compat.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/testing.hpp>
+#include <lifering/ring_client.hpp>
 #include <lifering/testing.hpp>
 #include <string>
 #include <system_error>
@@ -144,6 +145,11 @@ bool members_join_in_memory() {
   return lifering::testing::eventually([&] { return first.ring().size() == 2; });
 }
 
+bool a_client_begins_without_owners() {
+  const lifering::ring_client client({.members = {"127.0.0.1:1"}});
+  return client.ring().owner("a") == nullptr;
+}
+
 bool a_cache_loads_a_key() {
 #if defined(LIFERING_CACHE)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
@@ -195,6 +201,7 @@ int main() {
       holds("compiler flags change no owner", compiler_flags_change_no_owner) &&
       holds("error codes compare equal", error_codes_compare_equal) &&
       holds("members join in memory", members_join_in_memory) &&
+      holds("a client begins without owners", a_client_begins_without_owners) &&
       holds("a cache loads a key", a_cache_loads_a_key) && holds("a key is held", a_key_is_held) &&
       holds("a balancer exports its metrics", a_balancer_exports_its_metrics) &&
       holds("a member joins and leaves", a_member_joins_and_leaves);

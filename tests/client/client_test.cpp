@@ -19,8 +19,8 @@
 #include "client/table.hpp"
 #include "control/json.hpp"
 #include "control/server/listening_socket.hpp"
+#include "control/support.hpp"
 #include "control/table_feed.hpp"
-#include "support.hpp"
 #include "support/hex.hpp"
 #include "support/thrown_by.hpp"
 
