@@ -1,9 +1,12 @@
 # How a layer of the library and a program are built. testing.cmake has the same for tests.
 
-# What every layer is compiled with: the public headers and lib/ on the include path, and all that isn't marked hidden.
+# An #include names a layer without its group, as in "swim/protocol.hpp".
+set(LIFERING_INCLUDE_ROOTS ${PROJECT_SOURCE_DIR}/lib/core ${PROJECT_SOURCE_DIR}/lib/components)
+
+# What every layer is compiled with: all our headers on the include path, and all that isn't marked hidden.
 add_library(lifering_usage INTERFACE)
 target_compile_features(lifering_usage INTERFACE cxx_std_20)
-target_include_directories(lifering_usage INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/lib)
+target_include_directories(lifering_usage INTERFACE ${PROJECT_SOURCE_DIR}/include ${LIFERING_INCLUDE_ROOTS})
 target_compile_definitions(lifering_usage INTERFACE $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
 
 # Neither a parent project's -ffast-math nor the wide registers of 32-bit x86 may change who owns a key.

@@ -4,6 +4,8 @@ set(LIFERING_TESTS base ring compat swim wire net cluster programs control clien
   CACHE STRING "Directories of tests/ to build")
 set(LIFERING_COMPARE_WITH "" CACHE PATH "Another build of these sources, whose simulated runs must equal ours")
 
+set(LIFERING_TEST_ROOTS ${CMAKE_CURRENT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/core ${CMAKE_CURRENT_SOURCE_DIR}/components)
+
 if(LIFERING_BUILD_TESTS)
   if(LIFERING_SANITIZE)
     add_compile_definitions(LIFERING_SANITIZED)
@@ -20,9 +22,11 @@ if(LIFERING_BUILD_TESTS)
     lifering_check_headers()
   endif()
   foreach(directory IN LISTS LIFERING_TESTS)
-    if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${directory}/CMakeLists.txt)
-      add_subdirectory(${directory})
-    endif()
+    foreach(root IN LISTS LIFERING_TEST_ROOTS)
+      if(EXISTS ${root}/${directory}/CMakeLists.txt)
+        add_subdirectory(${root}/${directory})
+      endif()
+    endforeach()
   endforeach()
   # One seed must replay a run with every compiler and build type.
   if(LIFERING_COMPARE_WITH)

@@ -13,11 +13,11 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 declare -A programs=(
-  [sim]=bin/lifering-sim
-  [swim]=tests/swim/swim_random_test
-  [balancer]=tests/balancer/balancer_machine_test
-  [cache]=tests/cache/cache_machine_test
-  [ownership]=tests/ownership/ownership_machine_test)
+  [sim]=lifering-sim
+  [swim]=swim_random_test
+  [balancer]=balancer_machine_test
+  [cache]=cache_machine_test
+  [ownership]=ownership_machine_test)
 scenarios=(join/form-5:1 failure/crash:2 mixed/everything:3 leave/leave:4 failure/pause:5 restart/restart-moved:8
   mixed/random:{1..200})
 
@@ -43,15 +43,16 @@ build_of() {
     echo "$directory"
     return
   fi
-  for component in "${components[@]}"; do targets+=("${programs[$component]##*/}"); done
+  for component in "${components[@]}"; do targets+=("${programs[$component]}"); done
   cmake --build "$directory" --parallel "$(nproc)" --target "${targets[@]}" >&2 || fail "$1 can't be built"
   echo "$directory"
 }
 
 # trace BUILD COMPONENT FILE: writes the line "CHECKSUM SEED CASE" for each run, as tests/support/trace.hpp does.
 trace() {
-  local program=$1/${programs[$2]} run filter=()
-  [[ -x $program ]] || fail "$program has not been built"
+  local program run filter=()
+  program=$(find "$1" -type f -name "${programs[$2]}" -print -quit) # The two builds may differ in their layout.
+  [[ -x $program ]] || fail "${programs[$2]} has not been built in $1"
   if [[ $2 == sim ]]; then
     # Each build reads the scenarios of its own sources, since the scenario language may differ between them.
     local sources

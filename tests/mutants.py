@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the tests: plants faults in a copy of lib/, and prints those that no test notices.
 
-    python3 tests/mutants.py SEED COUNT [--under lib/swim ...] [--preset short]
+    python3 tests/mutants.py SEED COUNT [--under lib/core/swim ...] [--preset short]
 
 A mutant is a changed comparison, a negated condition or a dropped statement in a .cpp file. All mutants are compiled
 into one build, each behind a switch that the variable LIFERING_MUTANT turns on ("mutant schemata", Untch, Offutt and
@@ -309,7 +309,7 @@ def main():
     arguments = parser.parse_args()
     for directory in arguments.under:
         if not (ROOT / directory).is_dir() or arguments.count < 1:
-            parser.error(f"needs a directory such as lib/swim and a count of 1 or more, not {directory} and {arguments.count}")
+            parser.error(f"needs a directory such as lib/core/swim and a count of 1 or more, not {directory} and {arguments.count}")
 
     is_short = arguments.preset == "short"
     subprocess.run(["bash", ROOT / "cmake/install-deps.sh", "build", "test", *([] if is_short else ["all"])], check=True)

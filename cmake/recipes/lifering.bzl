@@ -34,9 +34,9 @@ def _layer(name, patterns, exclude = []):
     )
     return "generated/%s.cpp" % name
 
-def _messages(directory, names):
-    """Returns the sources that protoc makes of these .proto files of lib/<directory>."""
-    sources = ["lib/%s/%s.proto" % (directory, name) for name in names]
+def _messages(group, directory, names):
+    """Returns the sources that protoc makes of these .proto files of lib/<group>/<directory>."""
+    sources = ["lib/%s/%s/%s.proto" % (group, directory, name) for name in names]
     native.genrule(
         name = directory + "_messages",
         srcs = sources,
@@ -88,14 +88,14 @@ def _core():
     cc_library(
         name = "internals",
         textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
-        includes = ["generated", "lib"],
+        includes = ["generated", "lib/components", "lib/core"],
     )
-    lifecycle = ["lib/cluster/lifecycle/*.cpp"]
-    layers = [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net"]]
-    layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/cluster/**/*.cpp"], exclude = lifecycle)]
+    lifecycle = ["lib/core/cluster/lifecycle/*.cpp"]
+    layers = [_layer(name, ["lib/core/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net"]]
+    layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/core/cluster/**/*.cpp"], exclude = lifecycle)]
     _library(
         "lifering",
-        layers + [_messages("wire", ["lifering", "record"]), _messages("cluster", ["condition"]), _build_version()],
+        layers + [_messages("core", "wire", ["lifering", "record"]), _messages("core", "cluster", ["condition"]), _build_version()],
         uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
         hdrs = native.glob(["include/**/*.hpp"]),
         includes = ["include"],
@@ -106,10 +106,10 @@ def _control():
     # A line `@name@` of page.html stands for that file, and the whole page for `@page@` in page.cpp.in.
     native.genrule(
         name = "page",
-        srcs = native.glob(["lib/control/page/*"]) + ["lib/control/page.cpp.in"],
+        srcs = native.glob(["lib/components/control/page/*"]) + ["lib/components/control/page.cpp.in"],
         outs = ["generated/page.cpp"],
         cmd = """
-            template=$(execpath lib/control/page.cpp.in)
+            template=$(execpath lib/components/control/page.cpp.in)
             directory=$${template%.cpp.in}
             {
               sed 's/@page@.*//; T; q' $$template | head -c -1
@@ -121,26 +121,26 @@ def _control():
     )
     _component(
         "control",
-        [_layer("control", ["lib/control/**/*.cpp"]), ":page", _messages("control", ["health_query"])],
+        [_layer("control", ["lib/components/control/**/*.cpp"]), ":page", _messages("components", "control", ["health_query"])],
         uses = ["@libmicrohttpd", "@libsodium", "@nlohmann_json//:json", "@protobuf//:protobuf_lite"],
     )
 
 def _cache():
     layers = [
-        _layer("cache_shards", ["lib/cache/%s/*.cpp" % directory for directory in ["store", "wire", "group", "shards"]]),
-        _layer("cache_loading", ["lib/cache/loading/*.cpp"]),
-        _layer("cache_node", ["lib/cache/driver/*.cpp"], exclude = ["lib/cache/driver/cache*.cpp"]),
-        _layer("cache", ["lib/cache/driver/cache*.cpp"]),
+        _layer("cache_shards", ["lib/components/cache/%s/*.cpp" % directory for directory in ["store", "wire", "group", "shards"]]),
+        _layer("cache_loading", ["lib/components/cache/loading/*.cpp"]),
+        _layer("cache_node", ["lib/components/cache/driver/*.cpp"], exclude = ["lib/components/cache/driver/cache*.cpp"]),
+        _layer("cache", ["lib/components/cache/driver/cache*.cpp"]),
     ]
     _component("cache", layers, uses = [_ASIO, "@libsodium"])
 
 def _ownership():
-    driver = ["lib/ownership/ownership.cpp", "lib/ownership/driver.cpp", "lib/ownership/stores/file.cpp"]
-    layers = [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)]
-    _component("ownership", layers + [_layer("ownership_testing", ["lib/ownership/testing/*.cpp"])])
-    _component("postgres", ["lib/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
+    driver = ["lib/components/ownership/ownership.cpp", "lib/components/ownership/driver.cpp", "lib/components/ownership/stores/file.cpp"]
+    layers = [_layer("ownership_machine", ["lib/components/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)]
+    _component("ownership", layers + [_layer("ownership_testing", ["lib/components/ownership/testing/*.cpp"])])
+    _component("postgres", ["lib/components/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
     for store, more in [("etcd", ["@libsodium"]), ("kubernetes", [])]:
-        _component(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"] + more, base = ":ownership")
+        _component(store, ["lib/components/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"] + more, base = ":ownership")
 
 def lifering_targets():
     """Defines all targets."""
@@ -148,12 +148,12 @@ def lifering_targets():
     _control()
     _cache()
     _ownership()
-    driver = ["lib/balancer/balancer.cpp"]
-    layers = [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]
-    _component("balancer", layers + [_messages("balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
-    _component("client", [_layer("client", ["lib/client/*.cpp"])])
-    _component("testing", [_layer("testing", ["lib/testing/*.cpp"])])
-    _component("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])
+    driver = ["lib/components/balancer/balancer.cpp"]
+    layers = [_layer("balancer_machine", ["lib/components/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]
+    _component("balancer", layers + [_messages("components", "balancer", ["balancer"])], uses = ["@protobuf//:protobuf_lite"])
+    _component("client", [_layer("client", ["lib/components/client/*.cpp"])])
+    _component("testing", [_layer("testing", ["lib/components/testing/*.cpp"])])
+    _component("compat", [_layer("compat", ["lib/components/compat/**/*.cpp"])], uses = ["@xxhash"])
 
     # Header-only. The user's target depends on gRPC.
     cc_library(name = "grpc", deps = [":lifering"], visibility = ["//visibility:public"])

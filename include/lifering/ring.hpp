@@ -301,7 +301,7 @@ class LIFERING_API ring_view : public ring_table {
     if (hazard_ != nullptr) {
       // The release order ensures that our reads of the state are complete before a writer frees
       // it. This store pairs with the writer's acquire load in any_points_to(), and is step (3) in
-      // lib/ring/publication/publication.hpp.
+      // lib/core/ring/publication/publication.hpp.
       hazard_->store(nullptr, std::memory_order_release);
       hazard_ = nullptr;
     }

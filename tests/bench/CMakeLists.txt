@@ -12,7 +12,7 @@ function(lifering_benchmark name)
     endif()
   endforeach()
   add_executable(${name} ${name}.cpp)
-  target_include_directories(${name} PRIVATE ${PROJECT_SOURCE_DIR}/tests)
+  target_include_directories(${name} PRIVATE ${LIFERING_TEST_ROOTS})
   target_link_libraries(${name} PRIVATE ${layers} benchmark::benchmark lifering_development)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
@@ -28,12 +28,12 @@ lifering_benchmark(bench_crowd sim lifecycle wire swim ring base)
 
 if(TARGET lifering::ownership)
   lifering_benchmark(bench_holders ownership_machine ring base)
-  target_sources(bench_holders PRIVATE ../ownership/simulator.cpp)
+  target_sources(bench_holders PRIVATE ../components/ownership/simulator.cpp)
   lifering_program(bench_ownership SOURCES bench_ownership.cpp
     LINKS lifering::testing lifering::ownership lifering::balancer)
   lifering_program(holder SOURCES holder.cpp
     LINKS lifering::ownership $<TARGET_NAME_IF_EXISTS:lifering::postgres> $<TARGET_NAME_IF_EXISTS:lifering::kubernetes>)
-  target_include_directories(holder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
+  target_include_directories(holder PRIVATE ${LIFERING_TEST_ROOTS})
 endif()
 
 if(TARGET lifering::lifering)
@@ -52,7 +52,7 @@ if(TARGET lifering::control)
 endif()
 if(TARGET bench_member AND TARGET control_test AND NOT LIFERING_SANITIZE)
   lifering_add_test(control.large_cluster
-    COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/control/large_cluster_test.py $<TARGET_FILE:bench_member>
+    COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/components/control/large_cluster_test.py $<TARGET_FILE:bench_member>
     LABELS process release
     PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()

@@ -1,5 +1,6 @@
 // What a rollout of many holders costs the lease store, and for how long a shard has no holder. It
-// runs the simulator of tests/ownership, so all times are virtual, and a seed repeats a run.
+// runs the simulator of tests/components/ownership, so all times are virtual, and a seed repeats a
+// run.
 //
 //     bench_holders postgres|kubernetes [NAME=NUMBER...]
 //

@@ -7,7 +7,7 @@ import pathlib
 import shutil
 import sys
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "control"))
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "components/control"))
 from browser import Browser, eventually
 
 # A question, and a part of the title of a section that answers it.

@@ -4,13 +4,13 @@ import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 COMPONENTS = {
-    "ownership": ["lib/ownership", "include/lifering/ownership*"],
-    "cache": ["lib/cache", "include/lifering/cache*"],
-    "balancer": ["lib/balancer", "include/lifering/balancer*"],
-    "control": ["lib/control", "lib/proxies", "include/lifering/control*"],
-    "client": ["lib/client", "include/lifering/ring_client*"],
-    "testing": ["lib/testing", "include/lifering/testing*"],
-    "compat": ["lib/compat", "include/lifering/compat*"],
+    "ownership": ["lib/components/ownership", "include/lifering/ownership*"],
+    "cache": ["lib/components/cache", "include/lifering/cache*"],
+    "balancer": ["lib/components/balancer", "include/lifering/balancer*"],
+    "control": ["lib/components/control", "lib/proxies", "include/lifering/control*"],
+    "client": ["lib/components/client", "include/lifering/ring_client*"],
+    "testing": ["lib/components/testing", "include/lifering/testing*"],
+    "compat": ["lib/components/compat", "include/lifering/compat*"],
     "grpc": ["include/lifering/grpc*", "include/lifering/detail/grpc*"],
     "Command-line tools": ["lib/programs"],
     "lifering": ["lib", "include"],  # Whatever is left.

@@ -34,7 +34,7 @@ endif()
 
 # Floods on loopback, one after the other: each needs all CPUs.
 add_executable(flooder connections.cpp flood.cpp flooder.cpp pace.cpp)
-target_include_directories(flooder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
+target_include_directories(flooder PRIVATE ${LIFERING_TEST_ROOTS})
 target_link_libraries(flooder PRIVATE lifering_base lifering_ring lifering_swim lifering_wire lifering_development)
 set_target_properties(flooder PROPERTIES CXX_EXTENSIONS OFF)
 

@@ -1,4 +1,4 @@
-# The publication protocol of lib/ring and the lease rules of lib/ownership, checked exhaustively by spin. Each holds as a
+# The publication protocol of lib/core/ring and the lease rules of lib/components/ownership, checked exhaustively by spin. Each holds as a
 # whole, and fails if any one rule is removed.
 
 if(LIFERING_SANITIZE)

@@ -1,4 +1,4 @@
-/* The publication protocol of lib/ring/publication/publication.hpp, with the store buffers that real processors have.
+/* The publication protocol of lib/core/ring/publication/publication.hpp, with the store buffers that real processors have.
  *
  * spin explores interleavings of a machine in which each store is seen by all threads immediately. So buffers are written out here:
  * a store goes into its thread's buffer, and a separate process carries it to memory at any later time, in order

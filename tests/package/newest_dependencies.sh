@@ -9,7 +9,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$1"
 
 bash "$here/check_syntax.sh" "$PWD/syntax" lifering wire_allocation_test
-syntax/tests/wire/wire_allocation_test
+syntax/tests/core/wire/wire_allocation_test
 rm -rf prefix
 cmake --install syntax --component library --prefix "$PWD/prefix" >/dev/null
 rm prefix/lib*/liblifering-*.a prefix/lib*/pkgconfig/lifering-*.pc # Of these, only the syntax was checked.

@@ -26,7 +26,7 @@ version_of_copy() {
   sed -n 's/.*return "\(.*\)".*/\1/p' "$copy/version.cpp"
 }
 same "lifering-agent --version" "$("$agent" --version)" "lifering-agent $(version_of_copy)"
-echo >>"$copy/lib/swim/protocol.cpp"
+echo >>"$copy/lib/core/swim/protocol.cpp"
 if [[ $("$agent" --version) == *" $(version_of_copy)" ]]; then
   echo "other sources give the same version"
   status=1
@@ -37,7 +37,7 @@ if [[ -n $prefix ]]; then
   same "the soname" "$(objdump -p "$library" | sed -n 's/.*SONAME *//p')" "liblifering.so.${version%.*}"
 fi
 
-protocol=$(sed -n 's/.* protocol_version = \([0-9]*\);/\1/p' "$root/lib/wire/envelope.hpp")
+protocol=$(sed -n 's/.* protocol_version = \([0-9]*\);/\1/p' "$root/lib/core/wire/envelope.hpp")
 if ! grep -Pzq "protocol\s+version\s+$protocol\b" "$root/CHANGELOG.md"; then
   echo "CHANGELOG.md doesn't state which release uses protocol version $protocol"
   status=1

@@ -7,7 +7,7 @@ endif()
 
 # Drives lifering-agent as a separate process, here and in tests/hosts.
 add_library(lifering_agents STATIC ../support/agent.cpp ../support/json.cpp ../support/process.cpp)
-target_include_directories(lifering_agents PUBLIC ${PROJECT_SOURCE_DIR}/tests)
+target_include_directories(lifering_agents PUBLIC ${LIFERING_TEST_ROOTS})
 target_compile_features(lifering_agents PUBLIC cxx_std_20)
 target_compile_definitions(lifering_agents PUBLIC LIFERING_AGENT="$<TARGET_FILE:lifering-agent>")
 target_link_libraries(lifering_agents PUBLIC nlohmann_json::nlohmann_json PRIVATE lifering_development)

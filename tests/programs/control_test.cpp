@@ -1,4 +1,4 @@
-// The basic cases of the control address, on agents. tests/control has all others.
+// The basic cases of the control address, on agents. tests/components/control has all others.
 #include <fcntl.h>
 #include <sys/socket.h>
 #include <sys/un.h>

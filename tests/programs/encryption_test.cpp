@@ -1,4 +1,4 @@
-// The agent's flags and commands for keys. tests/net has rollouts and rotations under load.
+// The agent's flags and commands for keys. tests/core/net has rollouts and rotations under load.
 #include "support/agent.hpp"
 #include "support/catch.hpp"
 #include "support/key_file.hpp"

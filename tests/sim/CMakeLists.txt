@@ -45,7 +45,7 @@ add_library(lifering_sim OBJECT
   world/traffic.cpp
   checks/views.cpp
   world/world.cpp)
-target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
+target_include_directories(lifering_sim PUBLIC ${LIFERING_TEST_ROOTS})
 target_link_libraries(lifering_sim
   PUBLIC lifering_base lifering_ring lifering_swim lifering_wire lifering_lifecycle
   PRIVATE nlohmann_json::nlohmann_json lifering_development)
@@ -78,7 +78,7 @@ target_compile_definitions(sim_test PRIVATE SIM_DIRECTORY="${CMAKE_CURRENT_SOURC
 
 lifering_test(sim_owned_since SOURCES owned_since_test.cpp LAYERS base ring swim wire lifecycle sim LABELS unit long)
 
-# It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
+# It checks measurements. The sanitizers see the same code in the random runs of ../components/balancer.
 if(NOT LIFERING_SANITIZE)
   lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
     LAYERS base ring swim wire lifecycle sim sim_balancing balancer_machine)

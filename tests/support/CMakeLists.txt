@@ -1,7 +1,7 @@
 # What all tests share: Catch2 in the version at hand, and its main compiled once.
 
 add_library(lifering_test_support STATIC catch_main.cpp $<TARGET_OBJECTS:lifering_test_headers>)
-target_include_directories(lifering_test_support PUBLIC ${PROJECT_SOURCE_DIR}/tests)
+target_include_directories(lifering_test_support PUBLIC ${LIFERING_TEST_ROOTS})
 target_link_libraries(lifering_test_support PUBLIC Catch2::Catch2 lifering::asio)
 target_compile_features(lifering_test_support PUBLIC cxx_std_20)
 # Most of Catch2 version 2 is in this one file, and its speed doesn't matter.
@@ -9,7 +9,7 @@ target_compile_options(lifering_test_support PRIVATE -O0)
 
 # trace.cpp is compiled as a test is, so that the tests can reuse its precompiled headers.
 add_library(lifering_test_headers OBJECT trace.cpp)
-target_include_directories(lifering_test_headers PRIVATE ${PROJECT_SOURCE_DIR}/tests)
+target_include_directories(lifering_test_headers PRIVATE ${LIFERING_TEST_ROOTS})
 target_link_libraries(lifering_test_headers PRIVATE Catch2::Catch2 lifering_development)
 target_compile_features(lifering_test_headers PRIVATE cxx_std_20)
 set_target_properties(lifering_test_headers PROPERTIES CXX_EXTENSIONS OFF)

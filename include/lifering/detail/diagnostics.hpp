@@ -35,7 +35,7 @@ struct member_condition {
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
   static constexpr std::chrono::seconds max_call_time{3};  ///< See `is_stalled`.
 
-  /// The bytes of the response; see lib/cluster/condition.proto.
+  /// The bytes of the response; see lib/core/cluster/condition.proto.
   LIFERING_API std::string encode() const;
   /// Returns nothing for malformed bytes.
   LIFERING_API static std::optional<member_condition> decode(std::string_view bytes);

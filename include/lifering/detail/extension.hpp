@@ -155,7 +155,7 @@ class LIFERING_API extension {
   unsigned shard_bits(std::string_view user) const;
 
   /// The thread "lifering-calls", on which a component runs the application's callbacks; see
-  /// lib/base/threads/calls.hpp.
+  /// lib/core/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
   /// After a new ring is published, further membership changes are coalesced for at least this

@@ -42,7 +42,8 @@ enum class placement_kind : std::uint8_t {
   ///   3. The node with the lowest `-log2(1 - u) / weight` owns the segment, and the next ones hold
   ///      its replicas.
   ///
-  /// lib/ring/score.hpp defines the integer arithmetic. `mixed` is easier to reproduce in another
+  /// lib/core/ring/score.hpp defines the integer arithmetic. `mixed` is easier to reproduce in
+  /// another
   /// language.
   slots,
 

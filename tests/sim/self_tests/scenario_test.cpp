@@ -169,7 +169,7 @@ TEST_CASE("printing and parsing a random scenario gives the same scenario", "[si
     CHECK(read.profile.network == drawn.profile.network);
     CHECK(read.until == drawn.until);
     CHECK((read.profile.machine.timing ==
-           drawn.profile.machine.timing));  // Printing them would need lib/cluster.
+           drawn.profile.machine.timing));  // Printing them would need lib/core/cluster.
   }
 }
 

@@ -1,0 +1,746 @@
+#include "cache/driver/node_driver.hpp"
+
+#include <algorithm>
+#include <asio/post.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <set>
+
+#include "base/text.hpp"
+#include "base/threads/thread.hpp"
+#include "net/address.hpp"
+
+namespace lifering::cache_detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// maintain() runs every `maintenance_interval`. It checks every connection, so a large group runs
+/// it less often: every `maintenance_interval_per_node` times the number of nodes.
+constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
+/// At most one network error is logged in this interval.
+constexpr duration error_log_interval = 10s;
+/// When a peer drops our connections, we test whether its gossip port is closed; see
+/// on_handshake_aborted(). This is the least time between two such tests of one peer.
+constexpr duration port_check_pause = 5s;
+/// By default, the cache node listens at the gossip port plus this number.
+constexpr int default_port_offset = 1000;
+
+endpoint bind_address(cluster& members, const cache_node_options& settings) {
+  throw_if(settings.validate());
+  // Throw errc::not_started if the cluster was never started; the empty update() does that. A
+  // cluster that has started and then stopped is accepted, because the application can't prevent
+  // that: a peer can stop us at any moment, for example because our name is in use.
+  if (!monitor(members).running()) members.update({});
+  const service_map services = members.self().services;
+  if (services.contains(settings.name) || services.contains(lease_service_prefix + settings.name)) {
+    throw_if(problem{errc::name_in_use,
+                     "a service named '" + settings.name +
+                         "' already exists on this member; set a unique cache_node_options::name"});
+  }
+  return stream_port::bind_address(settings.bind, monitor(members).settings(),
+                                   monitor(members).local_address(), default_port_offset);
+}
+
+/// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.
+result<std::string> result_of(outcome ended, std::string body) {
+  const auto fail = [&](std::error_code code, const char* explanation) {
+    return failure(code, body.empty() ? explanation : std::move(body));
+  };
+  switch (ended) {
+    case outcome::done:
+      return body;
+    case outcome::moved:
+    case outcome::unavailable:
+      return fail(errc::unreachable,
+                  "shard is unavailable: either its replicas are not responding, or the cache "
+                  "has lost quorum");
+    case outcome::busy:
+      return fail(errc::busy, "too many pending requests; retry later");
+    case outcome::threw:
+      return fail(std::make_error_code(std::errc::io_error), "the store threw an exception");
+    case outcome::too_large:
+      return fail(std::make_error_code(std::errc::value_too_large),
+                  "the store's response exceeds the 16 MiB limit");
+    case outcome::unknown:
+      break;
+  }
+  return fail(errc::timed_out,
+              "timed out waiting for a response; the request may still be executed");
+}
+
+result<std::string> stopped_error() {
+  return failure(errc::stopped, "the cache node has stopped");
+}
+
+/// Calls each callback in the list with its result, and empties the list.
+void deliver(auto& completions) {
+  for (auto& [done, ended] : completions)
+    done(std::move(ended));
+  completions.clear();
+}
+
+/// Erases a key prefix from all shards, with one request for each shard. Only some requests run
+/// concurrently, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this
+/// object, whose destructor reports the result.
+class clear_job {
+ public:
+  /// The limit for the requests that run concurrently. It grows with the number of shards, so that
+  /// the number of round trips does not.
+  static std::size_t max_parallel(const node_settings& settings) {
+    constexpr std::size_t round_trips = 32;
+    constexpr std::size_t min_parallel = 32;
+    const std::size_t wanted = (std::size_t{1} << settings.shard_bits) / round_trips;
+    const std::size_t share = std::min(wanted, settings.max_requests / 16);
+    return std::min(std::max(share, min_parallel), settings.max_requests);
+  }
+
+  clear_job(node_driver& driver, std::string prefix, std::function<void(result<>)> done)
+      : driver_(driver), prefix_(std::move(prefix)), done_(std::move(done)) {}
+  ~clear_job() { done_(outcome_); }
+
+  /// Records the result of the previous request, and sends the request for the next shard.
+  static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
+    base::unique_lock lock(self->mutex_);
+    if (!last) self->outcome_ = last;
+    if (!self->outcome_ || self->next_ >> self->driver_.settings().shard_bits != 0) return;
+    const shard_id shard = self->next_++;
+    lock.unlock();
+    self->driver_.submit({.kind = operation::clear,
+                          .shard = shard,
+                          .body = self->prefix_,
+                          .waits_for_deadline = true},
+                         [self](const result<>& ended) { proceed(self, ended); });
+  }
+
+ private:
+  node_driver& driver_;
+  const std::string prefix_;
+  const std::function<void(result<>)> done_;
+  base::mutex mutex_;
+  shard_id next_ LIFERING_GUARDED_BY(mutex_) = 0;
+  result<> outcome_ LIFERING_GUARDED_BY(mutex_);
+};
+
+}  // namespace
+
+node_driver::node_driver(cluster& members, memory_store& entries, cache_node_options given,
+                         entry_source source)
+    : cluster_(members),
+      store_(entries),
+      source_(source),
+      identity_{monitor(members).settings().cluster,
+                {std::move(given), shard_bits_of(members), entries.format()},
+                monitor(members).settings().keys},
+      network_(io_, monitor(members).settings(), bind_address(members, settings()), identity_,
+               *this) {
+  gossip_.own_address = own_address();
+  cluster_.update({.services = service_entries(gossip_.own_address)});
+  const auto mask = net::is_custom(monitor(members).settings().transport)
+                        ? base::signal_mask::of_this_thread()
+                        : base::signal_mask::of_library();
+  {
+    // The lock keeps the new thread from running until attach() below has registered us with the
+    // cluster, which would otherwise ignore our first status report.
+    const base::unique_lock lock(mutex_);
+    start_machine({});
+    thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
+    asio::post(io_, [this] { network_.start(); });
+    schedule_iteration();
+    extension(cluster_).attach(*this, settings().name);
+  }
+  listener_ = cluster_.on_event([this](const event&) {
+    const base::unique_lock lock(mutex_);
+    cluster_changed_ = true;
+    schedule_iteration();
+  });
+}
+
+// When the member leaves the cluster, its cache node also leaves the group of cache nodes. If it
+// only handed off its shards, the group would treat the end of the process as a crash.
+void node_driver::on_leave(std::chrono::milliseconds /*timeout*/) {
+  const base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  leave_requested_ = cluster_changed_ = true;
+  // Withdraw our last status report immediately. cluster::leave() waits until we report that all
+  // shards are handed off, and must not take an old report for that.
+  extension(cluster_).report(*this, component_report{});
+  schedule_iteration();
+}
+
+node_driver::~node_driver() {
+  extension(cluster_).detach(*this);
+  listener_.remove();
+  stop();
+}
+
+void node_driver::when_balanced(std::chrono::milliseconds timeout, reply done) {
+  call_when_reached(goal::balanced, timeout, std::move(done));
+}
+
+result<> node_driver::wait_balanced(std::chrono::milliseconds timeout) {
+  return wait_until(goal::balanced, timeout);
+}
+
+result<> node_driver::leave(std::chrono::milliseconds timeout) {
+  result<> handed_off = wait_until(goal::left, timeout);
+  stop();
+  return handed_off;
+}
+
+void node_driver::stop() {
+  std::call_once(stopped_, [this] {
+    {
+      const base::unique_lock lock(mutex_);
+      stop_requested_ = stopping_ = true;
+      schedule_iteration();
+    }
+    until_stop_.reset();
+    thread_.join();
+    publish_address("");
+  });
+}
+
+/// Announces the cache node's address by gossip, as a named service of this member. If that fails,
+/// for example for lack of room, it only logs a warning.
+void node_driver::publish_address(const std::string& address) const try {
+  cluster_.update({.services = service_entries(address)});
+} catch (const std::system_error& error) {
+  warn(error.what());
+}
+
+service_map node_driver::service_entries(const std::string& address) const {
+  return {{port_service_, address},
+          {settings().name, address.empty() ? "" : component_ring_marker}};
+}
+
+std::string node_driver::own_address() const {
+  return network_.port().advertised(settings().advertise, cluster_.self().address);
+}
+
+void node_driver::start_machine(rejoin_state carried_over) {
+  identity_.id = std::max<node_id>(random_number(), 1);  // 0 stands for no node.
+  identity_.secret = random_number();
+  identity_.has_group = false;
+  node_record self;
+  self.id = identity_.id;
+  self.name = monitor(cluster_).settings().name;
+  self.zone = monitor(cluster_).settings().zone;
+  self.address = gossip_.own_address;
+  self.commitment = commitment_to(identity_.secret);
+  machine_.emplace(machine_context{settings(), store_, *this, counters_, clock_now(), source_},
+                   std::move(self), std::move(carried_over));
+  machine_->observe(gossip_);
+  next_maintenance_ = {};
+}
+
+void node_driver::note_first_use() {
+  // After the application's first use, the node may bootstrap a cache group if it knows of none.
+  // Refresh the member list before that, because a join() may just have found an existing group.
+  if (!std::exchange(used_, true)) cluster_changed_ = true;
+}
+
+void node_driver::submit(shard_request request, reply done) {
+  if (!request.key.empty()) request.shard = shard_of(request.key, settings());
+  if (request.timeout_ms == 0) request.timeout_ms = timeout_ms_of(settings().request_timeout);
+
+  base::unique_lock lock(mutex_);
+  if (auto rejection = rejection_for(request.kind)) {
+    ++counters_.failed;
+    lock.unlock();
+    return done(*std::move(rejection));
+  }
+  note_first_use();
+  inbox_.emplace_back(std::move(request), std::move(done));
+  schedule_iteration();
+}
+
+void node_driver::submit_many(read_list reads, multi_reply done) {
+  if (reads.empty()) return done({});
+  base::unique_lock lock(mutex_);
+  if (const auto rejection = forwarder_ ? stopped_error() : rejection_for(operation::read)) {
+    counters_.failed += reads.size();
+    lock.unlock();
+    return done(read_results(reads.size(), *rejection));
+  }
+  note_first_use();
+  multi_inbox_.emplace_back(std::move(reads), std::move(done));
+  schedule_iteration();
+}
+
+void node_driver::clear(std::string prefix, std::function<void(result<>)> done) {
+  const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
+  for (std::size_t i = 0; i < clear_job::max_parallel(settings()); ++i)
+    clear_job::proceed(job, {});
+}
+
+/// Returns the error with which a new request must be rejected, or nothing if we can accept it.
+std::optional<result<std::string>> node_driver::rejection_for(operation kind) const {
+  // After a leave we still forward requests, but we reject requests for load locks
+  // (operation::fill). This process may exit at any moment, and other members would then wait for
+  // its load in vain.
+  const bool forwards = forwarder_ && kind != operation::fill;
+  if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
+  if (inbox_.size() + multi_inbox_.size() < settings().max_requests) return std::nullopt;
+  return result_of(outcome::busy, {});
+}
+
+std::optional<std::string> node_driver::try_read(std::string_view key, std::string_view body) {
+  if (key.empty() || key.size() > max_key_size || body.size() > max_value_size) return std::nullopt;
+  const shard_id shard = shard_of(key, settings());
+  const base::unique_lock lock(mutex_);
+  if (!machine_ || !machine_->owns(shard)) return std::nullopt;
+  const instant now = clock_now();
+  machine_->set_time(now);
+  auto resp = machine_->try_read(shard, key, body);
+  if (!resp || resp->result != outcome::done) return std::nullopt;
+  if (store_.gate().covers(shard) && machine_->replicated(shard)) {
+    // Allow lock-free reads of this shard, but only for an eighth of our lease (the time for which
+    // we may serve). The state machine doesn't see lock-free reads. The short limit sends a reader
+    // through this function regularly, so the state machine knows that the lease is still needed.
+    const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
+    store_.gate().open(shard, std::min(until, machine_->readable_until()));
+  }
+  return std::move(resp->body);
+}
+
+// Makes lock-free reads stop when our lease, the permission to serve, ends. It is called after each
+// input to the state machine, since a change of the group's members can shorten the lease.
+void node_driver::limit_reads_to_lease() {
+  store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
+}
+
+node_id node_driver::owner_of(std::string_view key) {
+  const base::unique_lock lock(mutex_);
+  return machine_ ? machine_->owner_of(shard_of(key, settings())) : 0;
+}
+
+node_id node_driver::own_id() {
+  const base::unique_lock lock(mutex_);
+  return machine_ && !machine_->is_closed() ? machine_->group().self() : 0;
+}
+
+bool node_driver::was_removed(node_id id) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && machine_->group().was_removed(id);
+}
+
+void node_driver::call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done) {
+  constexpr std::chrono::milliseconds forever = std::chrono::years{100};
+  base::unique_lock lock(mutex_);
+  if (!machine_) {
+    lock.unlock();
+    return done(stopped_error());
+  }
+  waiters_.push_back(
+      {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
+  note_first_use();
+  leave_requested_ = leave_requested_ || wanted == goal::left;
+  // Read the cluster's state again, since the caller may have just changed this member's weight.
+  cluster_changed_ = true;
+  schedule_iteration();
+}
+
+result<> node_driver::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+  const auto ended = std::make_shared<std::promise<result<>>>();
+  call_when_reached(wanted, timeout, [ended](const result<>& got) { ended->set_value(got); });
+  return ended->get_future().get();
+}
+
+std::optional<std::string> node_driver::owner(std::string_view key) {
+  const base::unique_lock lock(mutex_);
+  if (!machine_ || key.empty()) return std::nullopt;
+  const node_id id = machine_->owner_of(shard_of(key, settings()));
+  const node_record* found = machine_->group().current().find(id);
+  return found != nullptr ? std::optional(found->name) : std::nullopt;
+}
+
+cache_node_stats node_driver::stats() {
+  const base::unique_lock lock(mutex_);
+  cache_node_stats state = machine_ ? machine_->stats() : counters_;
+  const memory_store::usage used = store_.used();
+  state.entries = used.entries;
+  state.bytes = used.bytes;
+  state.evictions = used.evictions;
+  return state;
+}
+
+void node_driver::complete(call_id id, outcome ended, std::string body) {
+  if (ended != outcome::done) ++counters_.failed;
+  completions_.emplace_back(std::move(replies_.extract(id).mapped()),
+                            result_of(ended, std::move(body)));
+}
+
+void node_driver::complete_many(call_id id, std::vector<response> responses) {
+  read_results ended;
+  ended.reserve(responses.size());
+  for (response& each : responses) {
+    if (each.result != outcome::done) ++counters_.failed;
+    ended.push_back(result_of(each.result, std::move(each.body)));
+  }
+  multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
+}
+
+void node_driver::feed_machine(auto input) {
+  const base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  machine_->set_time(clock_now());
+  input(*machine_);
+  limit_reads_to_lease();
+  schedule_iteration();
+}
+
+void node_driver::on_connected(node_id to) {
+  // on_handshake_aborted() pauses between its tests of whether a peer's process is gone. Clear
+  // those pauses, so that a later crash of this peer is detected without delay.
+  port_checks_.clear();
+  feed_machine([&](machine& node) { node.group().connected(to); });
+}
+
+void node_driver::on_disconnected(node_id to) {
+  feed_machine([&](machine& node) { node.group().disconnected(to); });
+  const base::unique_lock lock(mutex_);
+  if (!forwarder_) return;
+  forwarder_->set_time(clock_now());
+  forwarder_->disconnected(to);
+  schedule_iteration();
+}
+
+void node_driver::on_port_closed(const std::string& address, instant dialed) {
+  feed_machine([&](machine& node) { node.group().port_closed(address, dialed); });
+}
+
+// Finds out whether a peer that drops our connections is dead. Behind a proxy, a dead peer and an
+// unreachable one look the same: the proxy accepts our connection and then drops it. So we test the
+// peer's UDP gossip port, since datagrams bypass the proxy. The test is asynchronous, and the next
+// call for this address reads its result. If the port is closed, we report that the node's port is
+// closed too.
+void node_driver::on_handshake_aborted(const std::string& address, instant dialed) {
+  if (const port_check* last = find_or_null(port_checks_, address)) {
+    if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
+    if (last->is_closed.get()) {
+      on_port_closed(address, last->dialed);
+      return static_cast<void>(port_checks_.erase(address));
+    }
+    if (dialed < last->dialed + port_check_pause) return;
+  }
+  std::vector<lifering::member> known = monitor(cluster_).tombstones();
+  std::ranges::copy(cluster_.members(), std::back_inserter(known));
+  const auto owner = std::find_if(known.rbegin(), known.rend(), [&](const auto& each) {
+    return each.services.contains(port_service_) && each.services.at(port_service_) == address;
+  });
+  if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
+  const auto is_closed = std::make_shared<std::promise<bool>>();
+  port_checks_[address] = {dialed, is_closed->get_future()};
+  extension(cluster_).inspect(owner->address, [is_closed](const result<inspection>& found) {
+    is_closed->set_value(found && found->udp == errc::unreachable);
+  });
+}
+
+void node_driver::on_source_rejected(const std::string& warning) {
+  allow_warning_ = warning;
+  allow_warning_until_ = clock_now() + error_log_interval;
+  on_error(allow_warning_);
+}
+
+void node_driver::on_incompatible_group(const std::string& difference, bool is_certain) {
+  feed_machine([&](machine& node) { node.group().met_incompatible_group(difference, is_certain); });
+}
+
+void node_driver::on_messages(node_id from, std::vector<message>& messages) {
+  const base::unique_lock lock(mutex_);
+  const instant now = clock_now();
+  if (machine_) machine_->set_time(now);
+  if (forwarder_) forwarder_->set_time(now);
+  for (message& each : messages) {
+    auto* resp = each.sequence == 0 ? std::get_if<response>(&each.body) : nullptr;
+    if (resp != nullptr && forwarder_) {
+      forwarder_->on_response(from, std::move(*resp));
+    } else if (machine_) {
+      machine_->receive(from, std::move(each));
+    }
+  }
+  limit_reads_to_lease();
+  schedule_iteration();
+}
+
+void node_driver::on_error(const std::string& explanation) {
+  if (clock_now() < next_error_log_) return;
+  next_error_log_ = clock_now() + error_log_interval;
+  warn(explanation);
+}
+
+void node_driver::warn(const std::string& explanation) const {
+  // The next comment lists parts of these warnings for tests/components/control/runbook.sh.
+  // Runbook: closed the connection to peer, blocked by a firewall, not getting a response,
+  // continued serving without this node, rejected by the allow list
+  extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
+}
+
+// An iteration runs the state machine once, and writes the messages that it sends. Inputs that
+// arrive before a scheduled iteration has run are handled together, so their messages share
+// packets.
+void node_driver::schedule_iteration() {
+  if (std::exchange(is_scheduled_, true)) return;
+  const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
+  const bool polls_first = has_requests && io_.get_executor().running_in_this_thread();
+  if (!polls_first) return asio::post(io_, [this] { run_iteration(); });
+  // The requests come from client sockets that this thread serves. We post twice, so that the
+  // io_context polls those sockets once more before the iteration runs. That about doubles the
+  // number of requests that we forward in one packet, and adds no delay if no client is ready.
+  asio::post(io_, [this] { asio::post(io_, [this] { run_iteration(); }); });
+}
+
+void node_driver::run_iteration() {
+  const instant now = clock_now();
+  if (consume_cluster_change(now)) observe_cluster();
+  const instant deadline = advance_node();
+  network_.flush();
+  if (now >= next_maintenance_) maintain();
+  set_timer(std::min(deadline, next_maintenance_));
+  deliver(completions_);
+  deliver(multi_completions_);
+}
+
+bool node_driver::consume_cluster_change(instant now) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && (std::exchange(cluster_changed_, false) || now >= next_maintenance_ ||
+                      (used_ && machine_->wants_gossip()));
+}
+
+// Runs the state machine, and returns its next deadline. After a leave it also runs the forwarder,
+// which passes our requests to the remaining nodes.
+instant node_driver::advance_node() {
+  const base::unique_lock lock(mutex_);
+  is_scheduled_ = false;
+  // If the cluster has changed since we read it, start over. With an outdated member list, the
+  // state machine might bootstrap a new group although one exists.
+  if (machine_ && cluster_changed_) {
+    schedule_iteration();
+    return instant::max();
+  }
+  const instant now = clock_now();
+  machine_ ? advance_machine(now) : submit_queued_requests(now);
+  if (!machine_ && forwarder_ && stop_requested_) {
+    forwarder_->abort();
+    forwarder_.reset();
+    network_.stop();
+  }
+  instant next = machine_ ? machine_->next_deadline() : instant::max();
+  if (forwarder_) next = std::min(next, forwarder_->next_deadline());
+  for (const waiter& each : waiters_)
+    next = std::min(next, each.deadline);
+  return next;
+}
+
+// Tells the network which connections we need, and reports the node's condition to the cluster.
+void node_driver::maintain() {
+  std::set<std::string> addresses;
+  std::map<node_id, std::uint64_t> commitments;
+  {
+    const base::unique_lock lock(mutex_);
+    const view& current = machine_->group().current();
+    identity_.has_group = current.group_id != 0;
+    addresses = machine_->group().addresses();
+    for (const node_record& each : current.members)
+      commitments.emplace(each.id, each.commitment);
+    // Skip the status report if the state machine hasn't seen the cluster's latest change, such as
+    // a leave, since the report would be out of date.
+    if (!cluster_changed_) report_to_cluster();
+  }
+  next_maintenance_ = clock_now() + std::max(maintenance_interval,
+                                             maintenance_interval_per_node * std::ssize(addresses));
+  std::erase_if(port_checks_, [&](const auto& each) { return !addresses.contains(each.first); });
+  network_.maintain(std::move(addresses), std::move(commitments));
+}
+
+void node_driver::observe_cluster() {
+  // may_bootstrap() must be called before members() below. It allows a new group once our join has
+  // ended, and the member list must then include all members that this join has found.
+  gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
+                     .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                     .awaits_name = extension(cluster_).incumbent().has_value(),
+                     .own_address = own_address()};
+  const lifering::member self = cluster_.self();
+  const bool running = monitor(cluster_).running();
+  phase_ = self.phase;
+  gossip.weight =
+      self.phase == member_phase::serving && !gossip.awaits_name ? self.weight.thousandths() : 0;
+  gossip.claims = {self.claims};
+  if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
+
+  for (const lifering::member& each : cluster_.members()) {
+    if (each.name == self.name) continue;
+    const auto service = each.services.find(port_service_);
+    if (service == each.services.end()) {
+      gossip.all_have_address = false;
+    } else if (service->second != gossip.own_address) {
+      gossip.addresses.insert(service->second);
+    }
+  }
+  gossip_ = std::move(gossip);
+  next_maintenance_ = {};
+
+  const base::unique_lock lock(mutex_);
+  machine_->set_time(clock_now());
+  machine_->observe(gossip_);
+  limit_reads_to_lease();
+  stopping_ = stopping_ || !running;
+}
+
+void node_driver::report_to_cluster() {
+  std::optional<node_condition> condition = machine_->report_condition();
+  if (!condition) return;
+  if (!condition->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
+    next_unresponsive_log_ = clock_now() + error_log_interval;
+    const std::string names = base::name_list(condition->unresponsive);
+    warn("requests are not getting a response from " + names +
+         "; loading the affected keys locally instead");
+  }
+  if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
+  extension(cluster_).report(
+      *this,
+      component_report{.available = condition->available,
+                       .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
+                       .waiting_for = std::move(condition->waiting_for),
+                       .summary = std::move(condition->summary),
+                       .degraded = condition->degraded,
+                       .warning = condition->lacks_replicas});
+}
+
+void node_driver::rejoin() {
+  warn(
+      "the cache continued serving without this node, so local entries may be stale; discarding "
+      "them and rejoining");
+  network_.close_connections();
+  start_machine(machine_->end());
+  if (forwarder_) forwarder_->abort();
+  forwarder_.reset();
+}
+
+void node_driver::advance_machine(instant now) {
+  if (machine_->group().must_rejoin()) rejoin();
+  machine_->set_time(now);
+  if (used_) machine_->note_first_use();
+  if (leave_requested_) machine_->leave();
+  submit_queued_requests(now);
+  for (auto& [reads, done] : multi_inbox_) {
+    multi_replies_.emplace(++last_call_id_, std::move(done));
+    machine_->submit_many(last_call_id_, std::move(reads));
+  }
+  multi_inbox_.clear();
+  machine_->advance();
+  const std::uint32_t round = machine_->group().current().round;
+  if (std::exchange(seen_group_version_, round) != round) next_maintenance_ = {};
+  stopping_ = stopping_ || machine_->has_left();
+  check_waiters(now);
+  // The application may still make requests after a leave, even one that has timed out. The
+  // forwarder passes them to the remaining nodes.
+  if (machine_->is_closed() || (stopping_ && leave_requested_)) start_forwarder();
+  if (stopping_) end_machine();
+  limit_reads_to_lease();
+}
+
+void node_driver::start_forwarder() {
+  if (forwarder_ || source_ != entry_source::loader) return;
+  const cache_group& known = machine_->group();
+  node_list members;
+  for (const node_record& each : known.current().members) {
+    if (!network_.has_dialed(each.id)) continue;
+    members.insert(known.unresponsive(each.id) ? members.end() : members.begin(), each.id);
+  }
+  forwarder_.emplace(settings(), static_cast<effects&>(*this), std::move(members));
+}
+
+// Passes the queued requests to the state machine, or to the forwarder if we have left the group.
+void node_driver::submit_queued_requests(instant now) {
+  if (forwarder_) forwarder_->set_time(now);
+  for (auto& [request, done] : inbox_) {
+    request.id = ++last_call_id_;
+    replies_.emplace(request.id, std::move(done));
+    forwarder_ ? forwarder_->submit(std::move(request)) : machine_->submit(std::move(request));
+  }
+  inbox_.clear();
+  if (forwarder_) forwarder_->advance();
+}
+
+void node_driver::check_waiters(instant now) {
+  for (waiter& each : std::exchange(waiters_, {})) {
+    const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
+    if (!reached && !stopping_ && now < each.deadline) {
+      waiters_.push_back(std::move(each));
+      continue;
+    }
+    result<std::string> ended = std::string();
+    if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
+      ended = failure(
+          errc::unreachable,
+          "failed to hand off entries: this cache node was already removed from the cache by "
+          "its peers");
+    } else if (!reached && stopping_) {
+      ended = stopped_error();
+    } else if (!reached) {
+      const cache_node_stats state = machine_->stats();
+      std::string message = each.wanted == goal::left
+                                ? "timed out waiting for this cache node to hand off its entries"
+                                : "timed out waiting for the cache to rebalance";
+      if (state.shards_moving > 0)
+        message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
+      if (!state.serving) message += ". This node is not serving requests";
+      const std::string_view difference = machine_->group().bootstrap().incompatibility();
+      if (!difference.empty()) message = difference;
+      ended = failure(errc::timed_out, std::move(message));
+    }
+    completions_.emplace_back(std::move(each.done), std::move(ended));
+  }
+}
+
+void node_driver::end_machine() {
+  machine_->end();
+  machine_.reset();
+  next_maintenance_ = instant::max();
+  forwarder_ ? network_.keep_only_dialed() : network_.stop();
+  extension(cluster_).report(*this, std::nullopt);
+}
+
+void node_driver::add_metrics(std::vector<metric>& all) {
+  const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
+    all.push_back(
+        {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
+  };
+  const cache_node_stats state = stats();
+  add("cache_serving", false, state.serving,
+      "Whether this cache node can serve requests (1) or not (0).");
+  add("cache_shards_owned", false, state.shards_owned,
+      "Number of shards owned by this cache node.");
+  add("cache_shards_moving", false, state.shards_moving,
+      "Number of shards waiting to be transferred to or from this cache node.");
+  add("cache_moved_entries", true, state.entries_sent,
+      "Total number of entries that this cache node sent to new replicas.");
+  add("cache_shards_lost", true, state.shards_lost,
+      "Total number of shards that were recreated empty because all their replicas were lost.");
+  add("cache_forwarded_requests", true, state.forwarded,
+      "Total number of requests forwarded to another cache node.");
+  add("cache_request_failures", true, state.failed, "Total number of cache requests that failed.");
+  add("cache_entries", false, state.entries,
+      "Number of entries stored on this cache node, including backups.");
+  add("cache_bytes", false, state.bytes,
+      "Size of the entries stored on this cache node, in bytes.");
+  add("cache_evictions", true, state.evictions,
+      "Total number of unexpired entries evicted to free memory.");
+}
+
+void node_driver::set_timer(instant at) {
+  if (at != instant::max() && timer_at_ <= at) return;
+  timer_at_ = at;
+  if (at == instant::max()) return static_cast<void>(timer_.cancel());
+  timer_.expires_after(at - clock_now());
+  timer_.async_wait([this](std::error_code error) {
+    if (error) return;
+    timer_at_ = instant::max();
+    const base::unique_lock lock(mutex_);
+    schedule_iteration();
+  });
+}
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,187 @@
+// The in-memory store of a cache node's entries, and the basic types of lib/components/cache. The
+// cache that applications embed and the lifering-cache server each derive their own store from it.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <lifering/cache/options.hpp>
+#include <lifering/ring/placement.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/bytes.hpp"
+#include "base/time.hpp"
+
+namespace lifering::cache_detail {
+
+using duration = std::chrono::microseconds;
+using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
+
+/// The clock for leases and for expiry. It also counts the time in which the host was suspended.
+instant clock_now() noexcept;
+
+/// The number of a shard, which is a segment of the cluster ring. All keys of a shard move between
+/// members together.
+using shard_id = std::uint32_t;
+
+/// What the keys in a store consist of.
+enum class key_format : std::uint8_t {
+  plain,  ///< Only the user's key.
+  named,  ///< The length of a cache's name in one byte, that name, and the user's key.
+};
+
+/// A cache node's options, together with how it maps keys to shards.
+struct node_settings : cache_node_options {
+  unsigned shard_bits = placement_options().segment_bits;  ///< There are 2^shard_bits shards.
+  key_format keys = key_format::plain;
+};
+
+/// The largest key, in bytes.
+inline constexpr std::size_t max_key_size = 65535;
+/// The limit for a request and for a response, in bytes.
+inline constexpr std::size_t max_value_size = std::size_t{16} << 20;
+/// The limit for what memory_store::save() returns, in bytes: the largest request, plus room for
+/// the store's own data.
+inline constexpr std::size_t max_saved_size = max_value_size + 4096;
+
+/// Appends a number as 8 bytes, little-endian.
+inline void append_number(std::string& out, std::uint64_t value) {
+  base::append_little_endian(out, value, sizeof value);
+}
+
+/// Removes a little-endian number of 8 bytes from the front of `bytes`, and returns it. Missing
+/// bytes are read as 0.
+inline std::uint64_t take_number(std::string_view& bytes) {
+  const std::string_view taken = bytes.substr(0, sizeof(std::uint64_t));
+  bytes.remove_prefix(taken.size());
+  return base::read_little_endian(taken);
+}
+
+/// The value that a map has for the key, or null.
+template <class Map>
+auto* find_or_null(Map& map, const typename Map::key_type& key) {
+  const auto found = map.find(key);
+  return found == map.end() ? nullptr : &found->second;
+}
+
+class read_gate;
+struct hashed_key;
+
+/// Holds one member's entries, and executes requests on them. Derive from it, and implement read()
+/// and write() with find(), put() and erase(), which take logarithmic time at most. Requests and
+/// responses are bytes whose format the derived class chooses.
+///
+/// The node calls only one of these functions at a time, so a store needs no lock of its own. The
+/// calls are made while the node's lock is held, on the node's thread or on the thread that made a
+/// request. They must therefore neither block nor call the node. If read() or write() throws, the
+/// request fails with std::errc::io_error. The other functions must not throw.
+///
+/// Entries can expire. At the memory limit expired entries make room first, and then the least
+/// recently used ones.
+///
+/// An entry is sent to other members with its remaining lifetime and the time since its last use,
+/// so their clocks need not agree. Entries that are being read are sent to the backups again before
+/// those would evict them.
+class memory_store {
+ public:
+  struct clock : base::monotonic_clock {
+    static time_point now() noexcept { return time_point(clock_now()); }
+  };
+  /// The expiry time of an entry that does not expire.
+  static constexpr clock::time_point never = clock::time_point::max();
+
+  /// A stored value, with the time at which it expires.
+  struct entry {
+    std::string_view value;             ///< Valid until the store is next changed.
+    clock::time_point expires = never;  ///< When the entry expires.
+    clock::time_point last_used{};      ///< When it was last put or found, before this call.
+    /// Whether an earlier find() has returned the entry since it was stored on this member.
+    bool was_found = false;
+  };
+
+  /// How full the store is.
+  struct usage {
+    std::size_t entries = 0;  ///< The number of stored entries.
+    /// The size of all keys and values, plus 80 bytes of overhead for each entry.
+    std::size_t bytes = 0;
+    std::uint64_t evictions = 0;  ///< Entries that were removed to make room.
+    /// The size of the keys alone. Moving a shard needs extra memory for a copy of its keys.
+    std::size_t key_bytes = 0;
+  };
+
+  /// `max_bytes` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
+  /// also be read without the node's lock; see read_gate.hpp.
+  explicit memory_store(std::size_t max_bytes = SIZE_MAX, std::size_t gated_shards = 0,
+                        key_format format = key_format::plain);
+  virtual ~memory_store();
+
+  /// Executes a request without changing the key's entry. It may be called on a backup instead of
+  /// the owner, and more than once for the same request.
+  virtual std::string read(shard_id shard, std::string_view key, std::string_view request) = 0;
+
+  /// Executes a request, and may create, change or erase the entry of this key, but of no other
+  /// key. It is called at most once for each request, and only on the owner. The node then copies
+  /// the entry to the backups with save() and restore().
+  virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
+
+  key_format format() const noexcept;
+
+  /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
+  void set_limit(std::size_t max_bytes);
+
+  /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
+  /// used.
+  std::optional<entry> find(shard_id shard, std::string_view key);
+  /// Like find(), but doesn't count as a use of the entry.
+  std::optional<entry> peek(shard_id shard, std::string_view key);
+  /// Sets the key's entry and returns true. If the value is too large for the memory limit or for
+  /// save(), erases the key's entry instead and returns false.
+  bool put(shard_id shard, std::string_view key, std::string_view value,
+           clock::time_point expires = never);
+  void erase(shard_id shard, std::string_view key);
+
+  /// The current number and size of the entries. Unlike the other functions, this one may be called
+  /// from any thread.
+  usage used() const noexcept;
+
+  /// Serializes the key's entry, if it has one, for restore() on another member.
+  std::optional<std::string> save(shard_id shard, std::string_view key);
+  /// Replaces the key's entry with a saved one. If `saved` holds nothing, erases the entry.
+  virtual void restore(shard_id shard, std::string_view key, std::optional<std::string_view> saved);
+  /// Returns all keys of a shard, in any order.
+  std::vector<std::string> keys(shard_id shard);
+  /// Erases those entries of a shard whose keys begin with `prefix`.
+  void clear(shard_id shard, std::string_view prefix = {});
+
+  /// Returns the keys whose entries the node should send to the backups again. Backups see no
+  /// reads, so they would otherwise evict entries that are read often but seldom written. If the
+  /// group keeps backups, this is called at least four times in each `cache_node_options::lease`.
+  std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
+
+  /// Controls which shards may be read without the lock. Before an entry changes, the store closes
+  /// its shard to such reads.
+  read_gate& gate() { return *gate_; }
+  /// Speeds up a following find_as_reader(). It requires neither the lock nor read_gate::enter().
+  void prefetch(shard_id shard) const noexcept;
+  /// Like find(), for a thread that has called read_gate::enter() instead of taking the lock. An
+  /// empty value means that the caller must take the lock and call find().
+  entry find_as_reader(shard_id shard, const hashed_key& key, clock::time_point now);
+
+  /// The current time on the clock that decides when entries expire. A simulation replaces that
+  /// clock.
+  clock::time_point now() const;
+  void replace_clock(std::function<clock::time_point()> read_clock);
+
+ private:
+  struct table;
+  std::unique_ptr<read_gate> gate_;  ///< Controls which shards may be read without the lock.
+  std::unique_ptr<table> table_;
+};
+
+}  // namespace lifering::cache_detail
