@@ -13,124 +13,125 @@
 #   swim_values swim_state swim_membership    the lower directories of lib/core/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower directories of lib/components/cache; part of `cache`
 #   cluster_lifecycle    lib/core/cluster/lifecycle, the pure state machines of the facade; part of `cluster`
-#   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/components/compat may include; part of `ring`
 #   ares asio grpc protobuf spdlog sodium xxhash cli11    third-party libraries
 #   programs  what the programs share, lib/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own directory, where that isn't a layer
+#
+# In addition, the core and its adapters include no component's public header, and a component includes no other's.
 cmake_minimum_required(VERSION 3.22)
 
 set(rules
-  "include/lifering/asio.hpp     : std impure public asio"
-  "include/lifering/grpc.hpp     : std impure public grpc"
-  "include/lifering/grpc         : std grpc"
-  "include/lifering/detail/grpc_calls.hpp    : std impure public grpc"
-  "include/lifering/detail/grpc_channels.hpp : std impure public grpc"
-  "include/lifering/cache/asio.hpp : std public"
-  "include/lifering/ownership/asio.hpp : std public"
-  "include/lifering/ownership/grpc.hpp : std public"
-  "include/lifering/cache.hpp    : std public"
-  "include/lifering/cluster.hpp  : std impure value"
-  "include/lifering/detail/extension.hpp : std impure public"
-  "include/lifering/detail/member_flags.hpp : std public"
-  "include/lifering/cluster/member.hpp   : std impure value"
-  "include/lifering/cluster/messenger.hpp : std public"
-  "include/lifering/cluster/monitor.hpp  : std public"
-  "include/lifering/cluster/keyring.hpp  : std impure value"
-  "include/lifering/ring.hpp     : std impure value"
-  "include/lifering/state_map.hpp : std impure public"
-  "include/lifering/detail/state_table.hpp : std impure public"
-  "include/lifering/ring_client.hpp : std impure value"
-  "include/lifering/cluster/routing.hpp  : std public"
-  "include/lifering/ownership.hpp : std impure public"
-  "include/lifering/testing.hpp  : std public"
-  "include                       : std value"
-  "lib/components/balancer/balancer.cpp     : std impure system public base balancer"
-  "lib/components/balancer/counter.hpp      : std impure value base balancer"
-  "lib/components/balancer/messages.cpp     : std balancer protobuf"
-  "lib/components/balancer                  : std value base balancer"
-  "lib/core/base/base64.hpp           : std sodium"
-  "lib/core/base                      : std impure system value base spdlog"
-  "lib/components/cache/store/key_hash.cpp  : std base cache_store sodium"
-  "lib/components/cache/store               : std impure system value base cache_store"
-  "lib/components/cache/wire                : std value base wire cache_store cache_wire sodium"
-  "lib/components/cache/group               : std value base cache_store cache_wire cache_group"
-  "lib/components/cache/shards              : std value base cache_store cache_wire cache_group cache_shards"
-  "lib/components/cache/loading             : std value cache_store cache_wire cache_loading"
-  "lib/components/cache/driver               : std impure system public base net cache asio"
-  "lib/components/client                    : std impure system public base ring net client"
-  "lib/components/compat/hashes/xxhash.cpp         : compat xxhash"
-  "lib/components/compat                    : std impure value base compat compat_api ring_interface"
+  "include/lifering/asio.hpp                  : std impure public asio"
+  "include/lifering/grpc.hpp                  : std impure public grpc"
+  "include/lifering/grpc                      : std grpc"
+  "include/lifering/detail/grpc_calls.hpp     : std impure public grpc"
+  "include/lifering/detail/grpc_channels.hpp  : std impure public grpc"
+  "include/lifering/cache/asio.hpp            : std public"
+  "include/lifering/ownership/asio.hpp        : std public"
+  "include/lifering/ownership/grpc.hpp        : std public"
+  "include/lifering/cache.hpp                 : std public"
+  "include/lifering/cluster.hpp               : std impure value"
+  "include/lifering/detail/extension.hpp      : std impure public"
+  "include/lifering/detail/member_flags.hpp   : std public"
+  "include/lifering/cluster/member.hpp        : std impure value"
+  "include/lifering/cluster/messenger.hpp     : std public"
+  "include/lifering/cluster/monitor.hpp       : std public"
+  "include/lifering/cluster/keyring.hpp       : std impure value"
+  "include/lifering/ring.hpp                  : std impure value"
+  "include/lifering/state_map.hpp             : std impure public"
+  "include/lifering/detail/state_table.hpp    : std impure public"
+  "include/lifering/ring_client.hpp           : std impure value"
+  "include/lifering/cluster/routing.hpp       : std public"
+  "include/lifering/ownership.hpp             : std impure public"
+  "include/lifering/testing.hpp               : std public"
+  "include                                    : std value"
+  "lib/components/balancer/balancer.cpp       : std impure system public base balancer"
+  "lib/components/balancer/counter.hpp        : std impure value base balancer"
+  "lib/components/balancer/messages.cpp       : std balancer protobuf"
+  "lib/components/balancer                    : std value base balancer"
+  "lib/core/base/base64.hpp                   : std sodium"
+  "lib/core/base                              : std impure system value base spdlog"
+  "lib/components/cache/store/key_hash.cpp    : std base cache_store sodium"
+  "lib/components/cache/store                 : std impure system value base cache_store"
+  "lib/components/cache/wire                  : std value base wire cache_store cache_wire sodium"
+  "lib/components/cache/group                 : std value base cache_store cache_wire cache_group"
+  "lib/components/cache/shards                : std value base cache_store cache_wire cache_group cache_shards"
+  "lib/components/cache/loading               : std value cache_store cache_wire cache_loading"
+  "lib/components/cache/driver                : std impure system public base net cache asio"
+  "lib/components/client                      : std impure system public base ring net client"
+  "lib/components/compat/hashes/xxhash.cpp    : compat xxhash"
+  "lib/components/compat                      : std impure value base compat ring_interface"
   "lib/components/control/health_response.cpp : std control protobuf"
-  "lib/components/control                   : std impure system public base control local sodium"
-  "lib/components/ownership/ownership.cpp   : std public base ownership"
-  "lib/components/ownership/driver.cpp       : std impure system public base ownership"
-  "lib/components/ownership/driver.hpp       : std impure system public base ownership"
-  "lib/components/ownership/stores          : std impure system public base ownership"
-  "lib/components/ownership/testing         : std impure public base"
-  "lib/components/ownership/records.cpp     : std public base ring ownership"
-  "lib/components/ownership/tenure_data.hpp : std impure base"
-  "lib/components/ownership/key_machine.hpp : std impure public base ownership"
-  "lib/components/ownership                 : std value base ownership"
-  "lib/core/ring                      : std impure system value base ring"
-  "lib/core/swim/values               : std value base swim_values"
-  "lib/core/swim/state                : std value base swim_values swim_state"
-  "lib/core/swim/membership           : std value base swim_values swim_state swim_membership"
-  "lib/core/swim                      : std value base swim"
-  "lib/components/testing                   : std impure public base"
-  "lib/core/wire                      : std value base swim wire protobuf sodium"
-  "lib/core/net/dns/queries.cpp       : std impure system value base net asio ares"
-  "lib/core/net                       : std impure system value base swim wire net asio"
-  "lib/core/cluster/monitor/condition.cpp : std system base cluster protobuf"
-  "lib/core/cluster/lifecycle              : std public base ring swim cluster_lifecycle"
-  "lib/core/cluster                   : std impure system public base ring swim wire net cluster asio"
-  "lib/programs/cache            : std impure system public base net cache asio local programs"
-  "lib/programs/common/command_line.cpp : std system value programs cli11"
-  "lib/programs             : std impure system public asio local programs"
-  "examples/basics/log_to_spdlog.cpp : std public spdlog"
-  "examples/services/tenant_service       : std impure system public local protobuf grpc"
-  "examples/services/grpc_greeter         : std impure system public local protobuf grpc"
-  "examples                      : std impure system public asio local"
-  "tests/package                 : std impure system public asio"
-  "tests/support/all_joined.hpp  : std public"
-  "tests/support/freezer.hpp     : std impure public cluster"
-  "tests/support/named_store.hpp : std public"
-  "tests/support                 : std impure system value local support catch"
-  "tests/adapters                : std impure system public local support catch asio protobuf grpc"
-  "tests/components/balancer                : std impure public base ring balancer support catch"
-  "tests/sim/balancing           : std impure value base ring balancer sim support catch"
-  "tests/bench/bench_balancer.cpp : std impure balancer sim"
-  "tests/core/base                    : std impure system value base local support catch"
-  "tests/core/ring                    : std impure system value base ring local support catch"
-  "tests/components/compat                  : std impure system value base ring compat compat_api local support catch"
-  "tests/components/control                 : std impure system public base client cluster control local support catch"
-  "tests/components/client                  : std impure system public base client cluster control support catch"
-  "tests/components/testing                 : std impure system public cluster support catch"
-  "tests/stress                  : std impure system value base ring compat_api local support catch"
-  "tests/model                   : std impure system value base ring local support catch"
-  "tests/core/swim                    : std impure system value base swim local support catch"
-  "tests/core/wire                    : std impure system value base swim wire local support catch protobuf sodium"
-  "tests/core/net                     : std impure system value base swim wire net local support catch asio"
-  "tests/chaos                   : std impure system public local"
-  "tests/operations              : std impure system public"
-  "tests/components/ownership               : std impure system public base ownership local support catch asio"
-  "tests/components/cache                   : std impure system public base wire net cache sodium local support catch asio"
-  "tests/sim                     : std impure system value base ring swim wire cluster_lifecycle sim programs local support catch"
-  "tests/fuzz/ring_table.cpp     : std public base client local"
-  "tests/fuzz/datagram_stream.cpp : std net local asio"
-  "tests/fuzz/control.cpp        : std impure system public base local"
-  "tests/fuzz                    : std impure system value base ring swim wire net cache sim local support catch"
-  "tests/core/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
-  "tests/programs                : std impure system public local support catch"
-  "tests/hosts                   : std impure system public base swim wire local support catch"
-  "tests/bench/bench_cache_group.cpp : std impure system cache_shards"
-  "tests/bench/bench_cluster.cpp : std impure system public cluster asio"
-  "tests/bench/bench_holders.cpp : std impure ownership"
-  "tests/bench/bench_member.cpp : std impure system public base swim wire control support"
-  "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
+  "lib/components/control                     : std impure system public base control local sodium"
+  "lib/components/ownership/ownership.cpp     : std public base ownership"
+  "lib/components/ownership/driver.cpp        : std impure system public base ownership"
+  "lib/components/ownership/driver.hpp        : std impure system public base ownership"
+  "lib/components/ownership/stores            : std impure system public base ownership"
+  "lib/components/ownership/testing           : std impure public base"
+  "lib/components/ownership/records.cpp       : std public base ring ownership"
+  "lib/components/ownership/tenure_data.hpp   : std impure base"
+  "lib/components/ownership/key_machine.hpp   : std impure public base ownership"
+  "lib/components/ownership                   : std value base ownership"
+  "lib/core/ring                              : std impure system value base ring"
+  "lib/core/swim/values                       : std value base swim_values"
+  "lib/core/swim/state                        : std value base swim_values swim_state"
+  "lib/core/swim/membership                   : std value base swim_values swim_state swim_membership"
+  "lib/core/swim                              : std value base swim"
+  "lib/components/testing                     : std impure public base"
+  "lib/core/wire                              : std value base swim wire protobuf sodium"
+  "lib/core/net/dns/queries.cpp               : std impure system value base net asio ares"
+  "lib/core/net                               : std impure system value base swim wire net asio"
+  "lib/core/cluster/monitor/condition.cpp     : std system base cluster protobuf"
+  "lib/core/cluster/lifecycle                 : std public base ring swim cluster_lifecycle"
+  "lib/core/cluster                           : std impure system public base ring swim wire net cluster asio"
+  "lib/programs/cache                         : std impure system public base net cache asio local programs"
+  "lib/programs/common/command_line.cpp       : std system value programs cli11"
+  "lib/programs                               : std impure system public asio local programs"
+  "examples/basics/log_to_spdlog.cpp          : std public spdlog"
+  "examples/services/tenant_service           : std impure system public local protobuf grpc"
+  "examples/services/grpc_greeter             : std impure system public local protobuf grpc"
+  "examples                                   : std impure system public asio local"
+  "tests/package                              : std impure system public asio"
+  "tests/support/all_joined.hpp               : std public"
+  "tests/support/freezer.hpp                  : std impure public cluster"
+  "tests/support/named_store.hpp              : std public"
+  "tests/support                              : std impure system value local support catch"
+  "tests/adapters                             : std impure system public local support catch asio protobuf grpc"
+  "tests/components/balancer                  : std impure public base ring balancer support catch"
+  "tests/sim/balancing                        : std impure value base ring balancer sim support catch"
+  "tests/bench/bench_balancer.cpp             : std impure balancer sim"
+  "tests/core/base                            : std impure system value base local support catch"
+  "tests/core/ring                            : std impure system value base ring local support catch"
+  "tests/components/compat                    : std impure system value base ring compat local support catch"
+  "tests/components/control                   : std impure system public base client cluster control local support catch"
+  "tests/components/client                    : std impure system public base client cluster control support catch"
+  "tests/components/testing                   : std impure system public cluster support catch"
+  "tests/stress                               : std impure system value base ring local support catch"
+  "tests/model                                : std impure system value base ring local support catch"
+  "tests/core/swim                            : std impure system value base swim local support catch"
+  "tests/core/wire                            : std impure system value base swim wire local support catch protobuf sodium"
+  "tests/core/net                             : std impure system value base swim wire net local support catch asio"
+  "tests/chaos                                : std impure system public local"
+  "tests/operations                           : std impure system public"
+  "tests/components/ownership                 : std impure system public base ownership local support catch asio"
+  "tests/components/cache                     : std impure system public base wire net cache sodium local support catch asio"
+  "tests/sim                                  : std impure system value base ring swim wire cluster_lifecycle sim programs local support catch"
+  "tests/fuzz/ring_table.cpp                  : std public base client local"
+  "tests/fuzz/datagram_stream.cpp             : std net local asio"
+  "tests/fuzz/control.cpp                     : std impure system public base local"
+  "tests/fuzz                                 : std impure system value base ring swim wire net cache sim local support catch"
+  "tests/core/cluster                         : std impure system public base ring swim wire net cluster local support catch asio"
+  "tests/programs                             : std impure system public local support catch"
+  "tests/hosts                                : std impure system public base swim wire local support catch"
+  "tests/bench/bench_cache_group.cpp          : std impure system cache_shards"
+  "tests/bench/bench_cluster.cpp              : std impure system public cluster asio"
+  "tests/bench/bench_holders.cpp              : std impure ownership"
+  "tests/bench/bench_member.cpp               : std impure system public base swim wire control support"
+  "tests/bench                                : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer build_version callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
+set(value_headers balancer build_version callback claims compat config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -143,8 +144,6 @@ function(kind_of include own_directory out)
     set(kind "relative")
   elseif(path MATCHES "\\.pb\\.h$" OR path MATCHES "^google/protobuf/")
     set(kind "protobuf")
-  elseif(path STREQUAL "lifering/compat.hpp")
-    set(kind "compat_api")
   elseif(path STREQUAL "ring/foreign.hpp")
     set(kind "ring_interface")
   elseif(path MATCHES "^lifering/")
@@ -188,6 +187,14 @@ function(kind_of include own_directory out)
   set(${out} ${kind} PARENT_SCOPE)
 endfunction()
 
+# component_of(<file or include> <out>): empty if it belongs to no component
+function(component_of path out)
+  set(${out} "" PARENT_SCOPE)
+  if(path MATCHES "(lib/components/|lifering/(ring_)?)(balancer|cache|client|compat|control|ownership|testing)[./]")
+    set(${out} ${CMAKE_MATCH_3} PARENT_SCOPE)
+  endif()
+endfunction()
+
 # kinds_allowed_in(<file> <out>): empty when no rule is about the file
 function(kinds_allowed_in file out)
   set(${out} "" PARENT_SCOPE)
@@ -199,9 +206,6 @@ function(kinds_allowed_in file out)
     if(is_about)
       if("public" IN_LIST kinds)
         list(APPEND kinds value)
-        if(NOT file MATCHES "^lib/" OR file MATCHES "^lib/programs/")
-          list(APPEND kinds compat_api)
-        endif()
       endif()
       if("swim" IN_LIST kinds)
         list(APPEND kinds swim_values swim_state swim_membership)
@@ -238,10 +242,15 @@ foreach(file IN LISTS files)
   endif()
   cmake_path(GET file PARENT_PATH own_directory)
   cmake_path(GET own_directory FILENAME own_directory)
+  component_of(${file} own_component)
   file(STRINGS ${ROOT}/${file} lines REGEX "^[ \t]*#[ \t]*include[ \t]*[<\"]")
   foreach(line IN LISTS lines)
     string(REGEX MATCH "[<\"][^>\"]*[>\"]" include "${line}")
     kind_of("${include}" ${own_directory} kind)
+    component_of("${include}" component)
+    if(component AND NOT component STREQUAL own_component AND file MATCHES "^(include|lib/core|lib/components)/")
+      set(kind "component")
+    endif()
     if(NOT kind IN_LIST allowed)
       string(APPEND complaints "  ${file}: must not include ${include} (${kind})\n")
     endif()
