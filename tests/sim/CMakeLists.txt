@@ -76,7 +76,9 @@ lifering_test(sim
   LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_DIRECTORY="${CMAKE_CURRENT_SOURCE_DIR}")
 
-lifering_test(sim_owned_since SOURCES owned_since_test.cpp LAYERS base ring swim wire lifecycle sim LABELS unit long)
+lifering_test(sim_lifecycle SOURCES member_states_test.cpp owned_since_test.cpp
+  LAYERS base ring swim wire lifecycle sim LABELS unit long)
+target_compile_definitions(sim_lifecycle_test PRIVATE SIM_DIRECTORY="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # It checks measurements. The sanitizers see the same code in the random runs of ../components/balancer.
 if(NOT LIFERING_SANITIZE)

@@ -3,8 +3,8 @@
 // no socket, clock, thread or codec, so the simulator can run it in virtual time. In a steady state
 // it allocates no memory per packet.
 //
-// This class only routes each input to the module that is responsible for it, and notices when our
-// own process was not running. The rules are in the modules; lib/README.md has a table of them.
+// This class routes each input to the module that is responsible for it. It also has the few rules
+// that span several modules, such as the reaction to a pause. lib/README.md lists the modules.
 //
 // The code that drives the protocol is called the I/O driver (net::driver, or the simulator). It
 // must:
