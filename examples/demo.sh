@@ -172,7 +172,11 @@ every_agent() { # COMMAND ARGUMENT...: runs `COMMAND NAME ARGUMENT...` for each 
   for name in $(running_agents); do "$command" "$name" "$@" || return 1; done
 }
 
-sees_alive() { (($(query "$1" <<<members | grep -o '"state":"alive"' | wc -l) == $2)); }
+sees_alive() {
+  local members
+  members=$(query "$1" <<<members)
+  [[ $members != *'"phase":"joining"'* ]] && (($(grep -o '"state":"alive"' <<<"$members" | wc -l) == $2))
+}
 has_reported() { [[ -n $(event_delay "$@") ]]; }
 has_not_reported() { [[ -z $(event_delay "$@") ]]; }
 
