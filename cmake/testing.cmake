@@ -12,7 +12,7 @@ set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_request
 list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 
 # The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.
-set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade")
+set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade|state_map")
 
 # lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
