@@ -33,7 +33,8 @@ class forwarder {
   explicit forwarder(lifering::cluster& cluster) : cluster_(cluster) {}
 
   /// Returns the owner's response, or nothing if this member should serve the request. Throws
-  /// std::runtime_error if no owner responds. A write may have been applied nevertheless.
+  /// std::runtime_error if no owner responds, or if the response's body exceeds 1 MiB. A write may
+  /// have been applied nevertheless.
   awaitable<std::optional<response>> forward(const std::string& key, const request& incoming) {
     const auto sent = co_await call_owner(key, incoming, false);
     if (!sent) co_return std::nullopt;
@@ -138,6 +139,13 @@ class forwarder {
     return peer.name + ' ' + std::to_string(peer.epoch) + ' ' + peer.service;
   }
 
+  /// The owner has responded, so it is reachable, and a retry would fail in the same way.
+  static bool is_invalid_response(const std::runtime_error& error) {
+    const auto* const failure = dynamic_cast<const system_error*>(&error);
+    return failure != nullptr ? failure->code() == http::error::body_limit
+                              : dynamic_cast<const bad_message*>(&error) != nullptr;
+  }
+
   /// Returns the successful attempt, or null if this member should serve the request.
   awaitable<std::unique_ptr<attempt>> call_owner(const std::string& key, const request& incoming,
                                                  bool is_stream) {
@@ -163,6 +171,10 @@ class forwarder {
         monitor_.report_call(failures == 0 ? forwarded : retried, peer);
         co_return call;
       } catch (const std::runtime_error& error) {
+        if (is_invalid_response(error)) {
+          monitor_.report_call(failed);
+          throw std::runtime_error("invalid response from " + peer + ": " + error.what());
+        }
         // An immediate probe detects a crash sooner. It can't harm a healthy peer.
         static_cast<void>(monitor_.suspect(peer));
         if (!call->may_retry || steady_clock::now() > deadline) {

@@ -177,7 +177,10 @@ class shop {
     if (rejection_of(incoming, *held)) held.emplace(co_await db_.load_cart(customer));
 
     for (const auto deadline = steady_clock::now() + max_wait; steady_clock::now() < deadline;) {
-      if (auto rejection = rejection_of(incoming, *held)) co_return *std::move(rejection);
+      if (auto rejection = rejection_of(incoming, *held)) {
+        held.commit();
+        co_return *std::move(rejection);
+      }
       long& quantity = held->quantities[product];
       quantity = incoming.method() == web::verb::put ? std::stol(incoming.values[1]) : quantity + 1;
       // If this throws, the lock ends without commit(), which discards the modified cart.
@@ -208,6 +211,8 @@ class shop {
     const std::string customer = customer_of(incoming);
     const bool was_forwarded = co_await forwarder_.forward_stream(customer, incoming, client);
     if (was_forwarded) co_return;
+    auto loaded = co_await lock_cart(customer);  // A failure can still become status 503.
+    loaded.commit();
     response header(status::ok, 11);
     header.set(web::http::field::content_type, "text/event-stream");
     header.set(web::http::field::cache_control, "no-store");
@@ -227,7 +232,7 @@ class shop {
       const std::pair current(*token, held->version);
       std::string text = std::exchange(sent, current) != current ? to_event(*held) : ":\n\n";
       // Only a reload reveals another member's write, so wake up when the cart expires.
-      const auto expires_at = steady_clock::now() + std::max(held.expires_in(), 10ms);
+      const auto expires_at = steady_clock::now() + std::max(held.expires_in(), 100ms);
       timer.expires_at(std::min(timer.expiry(), expires_at));
       held.commit();  // A slow client must not keep the cart locked.
 
@@ -256,7 +261,7 @@ class shop {
   lifering::cache prices_{caches_,
                           "prices",
                           std::bind_front(&database::load_price, &db_),
-                          {.expiry = 1h, .loaders = 4}};
+                          {.expiry = 1min, .loaders = 4}};
 };
 
 }  // namespace
