@@ -196,7 +196,7 @@ TEST_CASE("every call completes once, at whatever moment its member stops and is
   if (round % 3 == 2) members[0]->member.begin_leave();
   for (auto& each : members)
     each.reset();
-  CHECK(std::ranges::count(completions, 1) == std::ssize(completions));
+  CHECK(std::count(completions.begin(), completions.end(), 1) == std::ssize(completions));
 }
 
 TEST_CASE("a callback may destroy its cache") {
