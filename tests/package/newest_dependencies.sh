@@ -8,11 +8,12 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$1"
 
-bash "$here/check_syntax.sh" "$PWD/syntax" lifering wire_allocation_test
+bash "$here/check_syntax.sh" "$PWD/syntax" lifering lifering-client lifering-testing wire_allocation_test
 syntax/tests/core/wire/wire_allocation_test
 rm -rf prefix
 cmake --install syntax --component library --prefix "$PWD/prefix" >/dev/null
-rm prefix/lib*/liblifering-*.a prefix/lib*/pkgconfig/lifering-*.pc # Of these, only the syntax was checked.
+# Of the other components, only the syntax was checked.
+find prefix \( -name 'liblifering-*.a' -o -name 'lifering-*.pc' \) ! -name '*-client.*' ! -name '*-testing.*' -delete
 
 # A project with gRPC finds Protobuf too, before or after lifering, by its own package or by CMake's module.
 for order in "Protobuf CONFIG;lifering" "lifering;Protobuf CONFIG" "Protobuf;lifering"; do
