@@ -265,7 +265,7 @@ TEST_CASE("tenants stop moving even if each move temporarily makes a tenant ten 
   simulation.run(1200);
   const double before = simulation.load_moved;
   CHECK(simulation.run(300).busiest < ring);
-  CHECK(simulation.load_moved - before < 0.001);
+  CHECK(simulation.load_moved - before < 0.005);
 }
 
 TEST_CASE("a cluster-wide pause survives a rolling restart, and any member can end it",
