@@ -149,7 +149,7 @@ def declarations_of(lines):
         code = line.split("//")[0].rstrip()
         if not declaration and re.match(r"\s*(//|$|}|#|(public|protected|private):)", line):
             return
-        if re.match(r"\s*(class|struct|enum|namespace) [^;]*$", code):
+        if re.match(r"\s*(class|struct|enum|(inline )?namespace) [^;]*$", code):
             return
         declaration += line
         depth += code.count("{") + code.count("(") - code.count("}") - code.count(")")
