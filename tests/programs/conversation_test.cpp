@@ -326,8 +326,8 @@ TEST_CASE(
       rejected->run_command("members");
     }
     CHECK(rejected->member_count() == 1);
-    CHECK(rejected->owner("key") == rejected->name());
   }
+  CHECK(differing.run_command("members")["members"].items().at(0)["phase"].text() == "joining");
   CHECK(foreign.child().errors().find("cluster") != std::string::npos);
   CHECK(differing.child().errors().find("placement") != std::string::npos);
   CHECK(seed.member_count() == 1);

@@ -44,10 +44,13 @@ bool is_response(const std::string& line) {
 
 /// The member events after the first `since` lines. A peer may or may not see a new process while
 /// that is still `joining`, so the update with which it begins to serve is left out.
-std::vector<json> member_events(const std::vector<std::string>& lines, std::size_t since = 0) {
+std::vector<json> member_events(const std::string& self, const std::vector<std::string>& lines,
+                                std::size_t since = 0) {
   std::vector<json> events;
   std::map<std::string, std::string> phases;
   for (std::size_t i = 0; i < lines.size(); ++i) {
+    if (lines[i].find("this member is joining") != std::string::npos)
+      phases.emplace(self, "joining");
     if (is_response(lines[i]) || lines[i].find("\"member\":") == std::string::npos) continue;
     const json event = json::parse(lines[i]);
     const std::string phase = event["member"]["phase"].text();
@@ -116,7 +119,7 @@ json agent::wait_for_event(const std::string& kind, const std::string& member, s
   eventually([&] {
     const auto lines = process_->lines();
     if (std::exchange(searched, lines.size()) == lines.size()) return false;
-    for (const json& each : member_events(lines, since))
+    for (const json& each : member_events(name_, lines, since))
       if (!found && each["event"].text() == kind && each["member"]["name"].text() == member)
         found = each;
     return found.has_value();
@@ -131,7 +134,7 @@ json agent::wait_for_event(const std::string& kind, const std::string& member, s
 
 agent::words agent::events_of(const std::string& member) {
   words kinds;
-  for (const json& event : member_events(process_->lines()))
+  for (const json& event : member_events(name_, process_->lines()))
     if (event["member"]["name"].text() == member) kinds.push_back(event["event"].text());
   return kinds;
 }
@@ -144,7 +147,7 @@ agent::words agent::changes_of(const std::string& member) {
 
 std::map<std::string, agent::words> agent::all_changes() {
   std::map<std::string, words> all;
-  for (const json& event : member_events(process_->lines())) {
+  for (const json& event : member_events(name_, process_->lines())) {
     if (is_suspicion(event["event"].text())) continue;
     all[event["member"]["name"].text()].push_back(event["event"].text());
   }

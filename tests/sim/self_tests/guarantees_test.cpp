@@ -70,9 +70,8 @@ const swim::update crash_of_2{
     .kind = swim::update_kind::failed, .name = "node-2", .port_closed = true, .accuser_count = 3};
 
 TEST_CASE("a member that never finds its cluster violates Convergence", "[guarantees]") {
-  // The seed starts last, or the missing wait for it would end the run with another violation.
-  check_detected("nodes 3\nabsent 1\nat 1s start 1\nuntil 63s", "Convergence: 2 member lists",
-                 [](sim::cluster& all) { all.initial(3).seeds.clear(); });
+  check_detected("nodes 3\nuntil 63s", "Convergence: 2 member lists",
+                 [](sim::cluster& all) { all.initial(3).seeds = {"unknown"}; });
 }
 
 TEST_CASE("a member whose phase or readiness differs from the requested one violates Convergence",
