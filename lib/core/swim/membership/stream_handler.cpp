@@ -327,7 +327,9 @@ void stream_handler::resume_exchange(stream_state& state) {
                  {errc::unreachable, "the seed is misconfigured: " + peer->rejection.detail});
   }
   if (shared_.self()->epoch != state.epoch) send_own_entry(state);
-  shared_.confirm_epoch();
+  // A process that waits for its name only fetches the view, so its epoch was not accepted.
+  // Evidence: the scenario replacement-starts-early.
+  if (!shared_.awaits_name()) shared_.confirm_epoch();
   local_.on_name_available();
   close(state);
 }
