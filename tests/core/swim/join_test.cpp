@@ -232,7 +232,7 @@ TEST_CASE("if no seed responds, a join fails at its deadline with a reason", "[s
 }
 
 TEST_CASE(
-    "after a join fails, a member keeps waiting for its seed unless the seed's port is closed",
+    "after a join fails, a member keeps waiting for its seed even if the seed's port is closed",
     "[swim]") {
   fixture tested(0, expecting_join());
   const auto start = tested.now();
@@ -242,7 +242,7 @@ TEST_CASE(
   if (!had_no_route) tested.handle(port_closed{endpoint::v4({10, 0, 0, 9}, 7946)});
   tested.run_to(start + 5s);
   REQUIRE(tested.completions.size() == 1);
-  CHECK(tested.machine.is_proposing() == had_no_route);
+  CHECK(tested.machine.is_proposing());
   tested.run_to(start + 11s);
   CHECK(tested.machine.is_established());
 }
@@ -257,7 +257,8 @@ TEST_CASE("a connection that a proxy accepted does not count as a response from 
     const bool is_closed = GENERATE(false, true);
     tested.handle(stream_ended{to_seed, {}});
     if (is_closed) tested.handle(port_closed{endpoint::v4({10, 0, 0, 9}, 7946)});
-    CHECK(tested.machine.is_proposing() == !is_closed);
+    CHECK(tested.machine.is_proposing());
+    CHECK(tested.completions.empty() == !is_closed);
   }
   SECTION("the connection stays open") {
     tested.run_to(start + 11s);

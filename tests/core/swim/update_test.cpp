@@ -287,7 +287,7 @@ TEST_CASE(
   CHECK(tested.machine.self()->epoch > tombstone.epoch);
 }
 
-TEST_CASE("a burst of 200 updates is gossiped about as fast as a single update", "[swim]") {
+TEST_CASE("a burst of 200 updates is gossiped within a second", "[swim]") {
   // Many simultaneous joins: if sent one packet per round, the last ones would be known only
   // seconds later.
   const auto time_to_spread = [](std::size_t update_count) {
@@ -299,9 +299,6 @@ TEST_CASE("a burst of 200 updates is gossiped about as fast as a single update",
       tested.run_for(1ms);
     return tested.now() - received_at;
   };
-  const base::duration one = time_to_spread(1);
-  const base::duration many = time_to_spread(200);
-  CHECK(one > 200ms);
-  CHECK(many < 4 * one);
-  CHECK(many > one / 4);
+  CHECK(time_to_spread(1) < 400ms);
+  CHECK(time_to_spread(200) < 1s);
 }

@@ -164,8 +164,8 @@ TEST_CASE("an unknown enum value is rejected", "[wire]") {
   CHECK(update(3) == decode_error::none);
   CHECK(update(4) == decode_error::bad_field);
   CHECK(update(UINT64_MAX) == decode_error::bad_field);
-  CHECK(outcome_beside_sender(refusal_field, raw_number(1, 8)) == decode_error::none);
-  CHECK(outcome_beside_sender(refusal_field, raw_number(1, 9)) == decode_error::bad_field);
+  CHECK(outcome_beside_sender(refusal_field, raw_number(1, 9)) == decode_error::none);
+  CHECK(outcome_beside_sender(refusal_field, raw_number(1, 10)) == decode_error::bad_field);
 }
 
 TEST_CASE("an address is rejected unless it has 4 or 16 bytes and a 16-bit port", "[wire]") {

@@ -36,7 +36,7 @@ class disseminator {
 
   /// The time until the next round. If the queue holds more than fits into one packet, rounds come
   /// more often, so that each update still reaches gossip_peers members per interval.
-  /// Evidence: the test "a burst of 200 updates is gossiped about as fast as a single update".
+  /// Evidence: the test "a burst of 200 updates is gossiped within a second".
   base::duration next_round_pause(base::duration interval) const noexcept;
 
   /// The number of queued updates and broadcasts that have not been sent to any peer yet.
