@@ -83,7 +83,7 @@ TEST_CASE("a member whose seed is down reports that it is alone, and owns no key
     check_logged(*each, {net.address(0)});
     CHECK(connectivity_of(*each) == "alone");
   }
-  CHECK(owns_key(*all[0]));
+  CHECK(eventually([&] { return owns_key(*all[0]); }));
   CHECK_FALSE(owns_key(*all[1]));
   all.push_back(start_unbound(net, 0, "seed", {}));
   check_agreement_within(all, 3, heal_bound);

@@ -42,6 +42,10 @@ bool is_response(const std::string& line) {
   return !line.starts_with("{\"event\":");
 }
 
+bool is_suspicion(const std::string& kind) {
+  return kind == "suspected" || kind == "recovered";
+}
+
 /// The member events after the first `since` lines. A peer may or may not see a new process while
 /// that is still `joining`, so the update with which it begins to serve is left out.
 std::vector<json> member_events(const std::string& self, const std::vector<std::string>& lines,
@@ -54,16 +58,14 @@ std::vector<json> member_events(const std::string& self, const std::vector<std::
     if (is_response(lines[i]) || lines[i].find("\"member\":") == std::string::npos) continue;
     const json event = json::parse(lines[i]);
     const std::string phase = event["member"]["phase"].text();
+    // A refutation can show the new phase just before the update does.
     const bool begins_to_serve =
+        !is_suspicion(event["event"].text()) &&
         std::exchange(phases[event["member"]["name"].text()], phase) == "joining" &&
         phase == "serving" && event["event"].text() == "updated" && !event.has("restarted");
     if (i >= since && !begins_to_serve) events.push_back(event);
   }
   return events;
-}
-
-bool is_suspicion(const std::string& kind) {
-  return kind == "suspected" || kind == "recovered";
 }
 
 }  // namespace
