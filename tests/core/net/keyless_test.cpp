@@ -65,6 +65,9 @@ TEST_CASE(
   const auto options_of = [](char letter) {
     auto options = test::quick_options(std::string(swim::max_name, letter), "127.0.0.1:0");
     options.cluster = std::string(swim::max_cluster_id, 'c');
+    // Both members share a thread, which a sanitized build keeps busy with the message for seconds.
+    options.protocol.timing.probe_interval = std::chrono::minutes(1);
+    options.protocol.timing.stream_timeout = std::chrono::minutes(1);
     options.keys = test::keyring_of(encryption_mode::require, {1});
     return options;
   };
