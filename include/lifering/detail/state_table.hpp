@@ -37,7 +37,7 @@ using std::chrono::milliseconds;
 
 /// Reading std::chrono::steady_clock would cost about as much as the lookup itself.
 inline milliseconds coarse_now() noexcept {
-  std::timespec time{};
+  ::timespec time{};
   ::clock_gettime(CLOCK_MONOTONIC_COARSE, &time);
   return std::chrono::seconds(time.tv_sec) + milliseconds(time.tv_nsec / 1'000'000);
 }
