@@ -263,7 +263,7 @@ void local_member::wait_for_name(const sender& informant) noexcept {
   rejections_ = rejections_needed;
 }
 
-void local_member::on_name_available() noexcept {
+void local_member::on_response_without_rival() noexcept {
   // Evidence: the scenario waiting-through-full-restart.
   if (is_rival_unresponsive()) end_conflict();
 }

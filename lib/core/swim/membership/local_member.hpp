@@ -63,7 +63,7 @@ class local_member {
   void on_name_in_use(const endpoint& seed, const packet& rejected);
   /// A process that knows of no running rival has responded, so we are not isolated. It is a member
   /// that has accepted an exchange, or a process that waits for its own name.
-  void on_name_available() noexcept;
+  void on_response_without_rival() noexcept;
   void on_port_closed(const endpoint& address) noexcept;
   /// Whether a rival has our name, or may turn out to have it.
   bool is_name_contested() const noexcept {

@@ -174,7 +174,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
       outcome.detail += "; this member uses " + shared_.settings.placement_name;
     if (outcome.error == errc::name_in_use) local_.on_name_in_use(state.peer, content);
     // Evidence: the scenario all-replacements-wait.
-    if (rejected->reason == rejection_reason::awaits_name) local_.on_name_available();
+    if (rejected->reason == rejection_reason::awaits_name) local_.on_response_without_rival();
     close(state, outcome);
   } else if (state.kind == purpose::request) {
     close(state, {.reply = &content});
@@ -330,7 +330,7 @@ void stream_handler::resume_exchange(stream_state& state) {
   // A process that waits for its name only fetches the view, so its epoch was not accepted.
   // Evidence: the scenario replacement-starts-early.
   if (!shared_.awaits_name()) shared_.confirm_epoch();
-  local_.on_name_available();
+  local_.on_response_without_rival();
   close(state);
 }
 
