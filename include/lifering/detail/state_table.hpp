@@ -119,8 +119,9 @@ class table : public std::enable_shared_from_this<table<T>> {
       ++size_;
     }
     if (!found->is_locked) {
-      state_lock<T> held = grant(*found, guard);
-      if (is_new && token_of(key)) evict_excess();
+      const auto token = token_of(key);
+      state_lock<T> held = grant(*found, token, guard);
+      if (is_new && token) evict_excess();
       return finish(std::move(held));
     }
     if (found->waiters.size() >= max_waiters_) {
@@ -140,7 +141,7 @@ class table : public std::enable_shared_from_this<table<T>> {
       const std::shared_ptr<waiter> next = std::move(held.waiters.front());
       held.waiters.pop_front();
       next->queued_at = nullptr;
-      return next->done(held.parent->grant(held, guard));
+      return next->done(held.parent->grant(held, held.parent->token_of(held.key), guard));
     }
     held.is_locked = false;
     if (!held.object || !held.token)
@@ -204,8 +205,8 @@ class table : public std::enable_shared_from_this<table<T>> {
 
   /// Locks the key, and releases the mutex. The token and the time are read before the caller
   /// loads, so that a move or a delay during the load counts against the object.
-  state_lock<T> grant(entry& wanted, std::unique_lock<std::mutex>& guard) {
-    const auto token = token_of(wanted.key);
+  state_lock<T> grant(entry& wanted, const std::optional<std::uint64_t>& token,
+                      std::unique_lock<std::mutex>& guard) {
     const bool is_hit = wanted.object && is_current(wanted, token);
     wanted.is_locked = true;
     if (is_hit) {
