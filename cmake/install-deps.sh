@@ -105,10 +105,13 @@ log "installing missing packages with ${as_root[*]:+sudo }apt-get: ${missing[*]%
 apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get -q -o DPkg::Lock::Timeout=300)
 "${apt[@]}" update
 
+# One query covers all packages, since each takes seconds where apt keeps no index, as in container images.
+candidates=$(LC_ALL=C apt-cache -o APT::Cmd::Pattern-Only=true policy ${missing[*]//|/ } |
+  awk -F: '/^[^ ]/ { name = $1 } /^ +Candidate: [0-9]/ { printf " %s ", name }')
 available=()
 for package in "${missing[@]}"; do
   for name in ${package//|/ }; do
-    if [[ $(LC_ALL=C apt-cache -o APT::Cmd::Pattern-Only=true policy "$name") =~ Candidate:\ [0-9] ]]; then
+    if [[ $candidates == *" $name "* ]]; then
       available+=("$name")
       continue 2
     fi
