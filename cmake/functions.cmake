@@ -34,7 +34,7 @@ set(LIFERING_COMMON_HEADERS
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
 # One directory of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
-# libraries from outside. The layers are merged into the one library that users link, see lib/CMakeLists.txt.
+# libraries from outside. lib/CMakeLists.txt merges the layers into the libraries that users link.
 function(lifering_layer name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;USES;LINKS")
   set(target lifering_${name})

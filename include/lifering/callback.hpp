@@ -19,6 +19,8 @@
 // The callback form throws the same exceptions as the blocking form, and then does not call the
 // callback. An exception from a callback reaches the caller if it runs inside the call, and is
 // otherwise logged.
+//
+// A state_map has no thread, so <lifering/state_map.hpp> has its own rules for callbacks.
 #pragma once
 
 #include <lifering/detail/config.hpp>

@@ -286,7 +286,8 @@ class lifecycle {
 
   // Joining.
   /// Until when the first join may delay readiness. Later joins don't, because a member that has
-  /// been serving must not become unready when a later join tries another seed.
+  /// been serving must not become unready when a later join tries another seed. The
+  /// bootstrapper's wait doesn't cover a member that started without seeds and then calls join().
   base::time_point seed_wait_end_ = base::never;
   /// The publication that has the members that the first join has found.
   std::optional<std::uint64_t> join_publication_;
