@@ -8,6 +8,9 @@
 #include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
 #include <lifering/ownership/postgres.hpp>
+#include <lifering/ring_client.hpp>
+#include <lifering/state_map.hpp>
+#include <lifering/testing.hpp>
 
 #if !defined(LIFERING_CACHE) || !defined(LIFERING_OWNERSHIP) || defined(ASIO_HEADER_ONLY)
 #error "A recipe must pass on the macros of the components, and none of Asio."
@@ -28,6 +31,11 @@ int main() {
   };
   check("the cache loads a key", doubles.get("a").or_throw() == "aa");
   check("a key is held", !!keys.enter("acme", std::chrono::minutes{1}).or_throw().guard);
+  lifering::state_map<int> counters(cluster);
+  check("a new key has no state", !counters.lock("acme").or_throw().has_value());
+  check("a client without a member has no table",
+        !lifering::ring_client({.members = {"127.0.0.1:1"}}).wait_for_table({}));
+  check("the test network has members", lifering::testing::network().options("b").name == "b");
   check("other placements are known", lifering::compat::is_name("maglev"));
   const std::string_view page = lifering::to_html();
   check("the status page has its scripts",
