@@ -32,7 +32,7 @@
 //     use grpc_dispatch() of <lifering/ownership/grpc.hpp>.
 //   - The owner sees the forwarding member as the call's peer, including its TLS identity.
 //     Authorize a call before you route it, or else any client can act as a member.
-//   - State in memory is stale when its key returns to a member; see cluster::owned_since().
+//   - State in memory is stale when its key returns to a member. Use <lifering/state_map.hpp>.
 //   - Per-call compression and the balancer's `max_width` don't apply to forwarded calls.
 //   - The router trusts the metadata `lifering-forwarded`. If a client forges it, the member serves
 //     the call even if it doesn't own the key, and a stream doesn't end when its key moves. Remove

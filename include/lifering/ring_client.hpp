@@ -123,8 +123,8 @@ class LIFERING_API ring_client {
   /// Returns immediately. Throws std::system_error if the options are invalid.
   explicit ring_client(ring_client_options options);
 
-  /// Fails pending callbacks with errc::stopped, and doesn't wait for the network. All views must
-  /// be destroyed, and all blocking calls must have returned.
+  /// Doesn't wait for the network. All views must be destroyed, and all calls of wait_for_table()
+  /// must have returned.
   ~ring_client();
 
   ring_client(const ring_client&) = delete;

@@ -28,8 +28,8 @@ from servers import PATIENCE, Postgres, wait_until
 
 PAGE, PROGRAMS = ROOT / "examples/guide" / sys.argv[1], pathlib.Path(sys.argv[2]).resolve()
 
-# A busy machine must not cost an instance its lease, or keep the page's requests below the balancer's threshold.
-FOR_A_BUSY_MACHINE = {"LEASE_MS": "10000", "MIN_LOAD": "1"}
+# A busy machine must not keep the page's requests below the balancer's threshold.
+FOR_A_BUSY_MACHINE = {"MIN_LOAD": "1"}
 
 
 def shell(command):

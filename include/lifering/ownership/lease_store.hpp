@@ -4,8 +4,7 @@
 //   kubernetes_lease_store()      <lifering/ownership/kubernetes.hpp>   link lifering::kubernetes
 //   etcd_lease_store()            <lifering/ownership/etcd.hpp>         link lifering::etcd
 //   file_lease_store()            <lifering/ownership.hpp>              for members on one host
-//   testing::memory_lease_store   <lifering/ownership/testing.hpp>                for tests, with
-//   outages
+//   testing::memory_lease_store   <lifering/ownership/testing.hpp>      for tests, with outages
 //
 // Any database with a conditional write can be a store. Implement `lease_store`, and test it with
 // testing::check_lease_store().

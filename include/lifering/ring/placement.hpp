@@ -42,9 +42,9 @@ enum class placement_kind : std::uint8_t {
   ///   3. The node with the lowest `-log2(1 - u) / weight` owns the segment, and the next ones hold
   ///      its replicas.
   ///
-  /// lib/core/ring/score.hpp defines the integer arithmetic. `mixed` is easier to reproduce in
-  /// another
-  /// language.
+  /// lib/core/ring/score.hpp defines the integer arithmetic.
+  ///
+  /// `mixed` is easier to reproduce in another language.
   slots,
 
   /// The placement of another system, such as nginx or HAProxy; see <lifering/compat.hpp>.
