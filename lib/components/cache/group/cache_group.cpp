@@ -308,7 +308,7 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
     // a report, so every report that goes through a relay includes them all.
     peer_state::route_state& route = member->route;
     const bool sends_all = !std::exchange(route.has_assignments, true) || route.relay != 0;
-    if (sends_all) outgoing.assignments = assignments.held;
+    if (sends_all) outgoing.assignments = assignments.held();
     for (const auto& [due_from, batches] : assignments.orphaned) {
       if (sends_all || due_from > route.reported_serial)
         std::ranges::copy(batches, std::back_inserter(outgoing.assignments));

@@ -27,7 +27,9 @@ struct reported_assignments {
   std::uint64_t serial = 0;
   /// The assignments that concern a removed node, by the `serial` from which they are due.
   std::map<std::uint64_t, std::vector<assignment_batch>> orphaned{};
-  std::vector<assignment_batch> held{};  ///< Due in the first report on each connection.
+  /// Builds those that are due only in the first report on a connection. It must be called before
+  /// any assignment changes.
+  std::function<std::vector<assignment_batch>()> held{};
 };
 
 /// This node's membership in a cache group: the agreed member list, the lease that lets the node

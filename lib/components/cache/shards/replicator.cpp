@@ -120,7 +120,8 @@ reported_assignments replicator::to_report() {
       held.push_back(&each);
     }
   }
-  reported_assignments reported{.serial = ++report_serial_, .held = in_batches(held)};
+  reported_assignments reported{.serial = ++report_serial_,
+                                .held = [all = std::move(held)] { return in_batches(all); }};
   for (const auto& [due_from, due] : orphaned)
     reported.orphaned[due_from] = in_batches(due);
   return reported;
