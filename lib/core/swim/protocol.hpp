@@ -156,6 +156,8 @@ class protocol {
   bool is_established() const noexcept { return shared_.seniority.is_established(); }
   /// Whether a seed may still tell us of a running cluster.
   bool awaits_seed() const noexcept { return bootstrapper_.awaits_seed(); }
+  /// Whether this member delays its bootstrap, because a brief fault may hide a running cluster.
+  bool awaits_first_contact() const noexcept { return bootstrapper_.awaits_first_contact(); }
   /// Whether this member is about to found a cluster, and is checking whether a seed rejects it.
   bool is_proposing() const noexcept { return shared_.seniority.is_proposing(); }
 

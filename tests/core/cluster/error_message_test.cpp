@@ -108,6 +108,35 @@ TEST_CASE("the log names each seed that didn't respond, with the reason", "[clus
   CHECK(log.contains("Running as a single-member cluster and retrying."));
 }
 
+TEST_CASE("a member logs why it waits for a seed that refuses connections, unless a peer serves",
+          "[cluster]") {
+  using asio::ip::tcp;
+  asio::io_context context;
+  tcp::acceptor closed(context);  // It reserves the port, but doesn't listen.
+  closed.open(tcp::v4());
+  closed.bind({asio::ip::make_address(own_host()), 0});
+
+  const std::string peer = GENERATE("none", "a newcomer", "a serving member");
+  CAPTURE(peer);
+  auto other_options = member_options("other");
+  if (peer == "a newcomer") other_options.bootstrap_expect = 3;
+  cluster other(other_options);
+  other.start();
+
+  log_recorder log;
+  auto options = member_options("a");
+  options.level = lifering::log_level::info;
+  options.log = log.sink();
+  options.seeds = {own_host() + ':' + std::to_string(closed.local_endpoint().port())};
+  if (peer != "none") options.seeds.push_back(seeds_of(other).front());
+  {
+    cluster member(options);
+    member.start();
+    REQUIRE(eventually([&] { return log.contains(peer == "none" ? "No seed" : "Joined"); }));
+  }
+  CHECK(log.contains("Waiting up to 10 s before bootstrapping") == (peer != "a serving member"));
+}
+
 TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "[cluster]") {
   cluster other(member_options("other"));
   other.start();

@@ -30,7 +30,7 @@ class status_log {
   void member_updated(const swim::record& before, const swim::record& after) const;
   /// Logs the result of a join.
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
-  /// Explains why a member to which no seed has responded does not serve yet.
+  /// Explains why a member that may have missed a running cluster does not serve yet.
   void bootstrap_delayed(base::duration wait) const;
   /// Logs that flap damping has drained this member, or has ended.
   void damping_changed(bool is_damped, std::chrono::milliseconds damping_time) const;

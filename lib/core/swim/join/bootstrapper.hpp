@@ -64,7 +64,8 @@ class bootstrapper {
   bool awaits_seed() const noexcept;
   /// Whether a failed lookup or a refused connection may be hiding a running cluster, so that this
   /// process must wait until `max_wait` after its start. Other newcomers may be behind the same
-  /// fault, so meeting them doesn't end the wait, unless there are `bootstrap_expect` of them.
+  /// firewall, so after meeting them it still waits for a seed that refuses connections, unless
+  /// there are `bootstrap_expect` of them.
   /// Evidence: the scenarios start-behind-brief-fault and two-start-behind-brief-fault.
   bool awaits_first_contact() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
