@@ -214,7 +214,7 @@ class table : public std::enable_shared_from_this<table<T>> {
       wanted.was_hit = true;
     } else {
       ++wanted.home.loads;
-      wanted.token = token;
+      wanted.token = expiry_ > milliseconds(0) ? token : std::nullopt;
       wanted.expires_at = coarse_now() + expiry_;
     }
     guard.unlock();

@@ -181,6 +181,12 @@ TEST_CASE("the expiry includes the load, and hits don't extend it") {
   CHECK_FALSE(hits(map, "slow"));
 }
 
+TEST_CASE("a map with an expiry of 0 frees each object when its lock ends") {
+  int_map map(settled_member(), {.expiry = 0ms});
+  CHECK_FALSE(hits(map));
+  CHECK(map.stats().entries == 0);
+}
+
 TEST_CASE("a full map evicts neither a locked key nor one that is in constant use") {
   int_map map(settled_member(), {.expiry = 1h, .capacity = 100});
   auto held = map.lock("locked").or_throw();
