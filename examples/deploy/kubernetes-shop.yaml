@@ -91,6 +91,8 @@ spec:
             # Pod addresses are reused, so installations that share a network need different ids.
             - {name: LIFERING_CLUSTER, value: $(POD_NAMESPACE)-shop}
             - {name: LIFERING_JOIN, value: shop-peers}
+            # Otherwise a pod that is the first in the Service's DNS records would immediately serve all carts alone.
+            - {name: LIFERING_NO_SERVE_ALONE, value: "true"}
             # libpq reads the other settings from the secret's environment variables.
             - {name: DATABASE, value: dbname=$(PGDATABASE)}
             - {name: LIFERING_KEY_FILE, value: /etc/lifering/cluster.key}

@@ -105,6 +105,10 @@ class Manifests(unittest.TestCase):
             pre_stop = int(container["lifecycle"]["preStop"]["exec"]["command"][1]) if "lifecycle" in container else 0
             self.assertGreater(spec["terminationGracePeriodSeconds"], pre_stop + SECONDS_TO_STOP[container["command"][0]], name)
 
+    def test_no_pod_serves_alone_merely_because_it_is_the_first_in_the_dns_records(self):
+        for name in WORKLOADS:
+            self.assertRegex(json.dumps(first_pod(self.objects[name])), "(?i)no.serve.alone|bootstrap.expect", name)
+
     def test_traffic_between_members_bypasses_a_service_mesh(self):
         for name in WORKLOADS:
             pod = first_pod(self.objects[name])
