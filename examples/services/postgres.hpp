@@ -5,6 +5,7 @@
 #include <libpq-fe.h>
 #include <poll.h>
 
+#include <iostream>
 #include <memory>
 #include <mutex>
 #include <stdexcept>
@@ -34,8 +35,7 @@ class postgres {
                      nullptr, nullptr, 0),
         PQclear);
     const ExecStatusType status = PQresultStatus(result.get());
-    if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK)
-      throw std::runtime_error(PQerrorMessage(link.get()));
+    if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) fail(link);
 
     rows found;
     for (int row = 0; row < PQntuples(result.get()); ++row) {
@@ -50,6 +50,12 @@ class postgres {
 
  private:
   using connection = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+
+  /// The exception may reach a client, so only the log has the server's address and the data.
+  [[noreturn]] static void fail(const connection& link) {
+    std::cerr << std::string("database error: ") + PQerrorMessage(link.get());
+    throw std::runtime_error("the database request failed");
+  }
 
   /// Skips the connections that the server has closed, which have something to read.
   connection take_idle() {
@@ -69,7 +75,7 @@ class postgres {
                                  "keepalives_interval", "dbname",           nullptr};
     const char* const values[] = {"5", "4000", "2", "1", address_.c_str(), nullptr};
     connection link(PQconnectdbParams(names, values, 1), PQfinish);
-    if (PQstatus(link.get()) != CONNECTION_OK) throw std::runtime_error(PQerrorMessage(link.get()));
+    if (PQstatus(link.get()) != CONNECTION_OK) fail(link);
     PQclear(PQexec(link.get(), "SET statement_timeout = '5s'"));
     return link;
   }

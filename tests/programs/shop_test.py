@@ -107,7 +107,7 @@ class Shop(unittest.TestCase):
         self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
 
         database.query("ALTER TABLE cart_items ADD CHECK (quantity < 2)")
-        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant)[0], 503)
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (503, "the database request failed\n"))
         self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
 
     def test_a_write_succeeds_after_the_database_has_restarted_and_after_its_owner_has_crashed(self):
