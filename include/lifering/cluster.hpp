@@ -329,8 +329,8 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can handle
   /// requests. However, a member is not ready in any of these cases:
-  ///   - It has not joined a serving cluster yet, and a seed may still respond. It waits 10 s
-  ///     for its seeds, unless it is its own only seed.
+  ///   - It has not joined a serving cluster yet, and a seed may still respond. If it was
+  ///     started with seeds or `towards`, it waits 10 s, unless it is its own only seed.
   ///   - It has not joined a serving cluster yet, and a seed rejects it, for example because of a
   ///     wrong encryption key. Only a seed that has been serving longer than this member can do so.
   ///   - Its peers reject it, or another process has its name.

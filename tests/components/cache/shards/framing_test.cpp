@@ -1,5 +1,5 @@
-// The cache's hello, frames and codec, between two ends in memory. tests/core/wire has the tests of
-// the secure channel itself.
+// The cache's hello, frames and codec, between two ends in memory. ../secure_channel_test.cpp
+// tests the secure channel itself.
 #include "cache/wire/framing.hpp"
 
 #include <filesystem>
