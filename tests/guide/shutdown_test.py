@@ -3,7 +3,8 @@
     shutdown_test.py BIN_DIRECTORY PROGRAM
 
 Each case starts the program with lifering-agent as its peer, waits until the program is serving, and sends a signal. A shutdown is graceful if
-the program exits with status 0 and the peer reports that it left. As a control, the same check must fail after SIGKILL.
+the program exits with status 0 and the peer reports that it left. As a control, the same check must fail after SIGKILL. The program must
+also exit if the signal arrives during its start.
 
 Some examples have fixed ports, so the test runs in a separate network namespace, where all ports are free.
 """
@@ -19,6 +20,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
@@ -26,6 +28,7 @@ import namespaces
 from servers import PATIENCE, Postgres, eventually, start, wait_until
 
 PEER_ADDRESS = "127.0.0.1:7101"  # greeter has this address as a fixed seed.
+CLEAN_ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
 GRACEFUL = {"exit status": 0, "peer reports": "left"}
 
 
@@ -63,14 +66,33 @@ def is_listening(port):
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
+def start_example(cleanup, bin_directory, example, database):
+    environment = CLEAN_ENVIRONMENT | {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_JOIN": PEER_ADDRESS,
+                                       "INSTANCE_IP": "127.0.0.1", "ROLE": "history", "DATABASE": database}
+    arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
+    directory = cleanup.enter_context(tempfile.TemporaryDirectory())
+    return start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)
+
+
+def check_signal_during_start(bin_directory, example, database):
+    """Sends SIGTERM as soon as the example has a handler for it. This is a race, so there are several attempts."""
+    for _ in range(20):
+        with contextlib.ExitStack() as cleanup:
+            process = start_example(cleanup, bin_directory, example, database)
+            status, deadline = pathlib.Path(f"/proc/{process.pid}/status"), time.monotonic() + PATIENCE
+            while not int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & 1 << signal.SIGTERM - 1:
+                assert time.monotonic() < deadline, f"{example.program} has no handler for SIGTERM"
+            process.terminate()
+            assert process.wait(PATIENCE) >= 0, f"{example.program} crashed after SIGTERM during its start"
+
+
 def shut_down(bin_directory, example, database, signal_number):
     """Starts the example and sends it the signal. Returns its exit status and the event that its peer reported."""
     with contextlib.ExitStack() as cleanup:
         directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
         peer_output = directory / "peer.out"
         start(cleanup, [bin_directory / "lifering-agent", "--name", "peer", "--cluster", example.cluster, "--bind", PEER_ADDRESS],
-              env=environment, stdin=subprocess.DEVNULL, stdout=cleanup.enter_context(peer_output.open("w")))
+              env=CLEAN_ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=cleanup.enter_context(peer_output.open("w")))
 
         def events():
             """The peer's events about the example. The last line is skipped, because it may be incomplete."""
@@ -78,10 +100,7 @@ def shut_down(bin_directory, example, database, signal_number):
             return [event for event in parsed if "member" in event and event["member"]["name"] != "peer"]
 
         wait_until(lambda: '"event":"ready"' in peer_output.read_text(), "the peer is ready")
-        environment |= {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_JOIN": PEER_ADDRESS,
-                        "INSTANCE_IP": "127.0.0.1", "ROLE": "history", "DATABASE": database}
-        arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
-        process = start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)
+        process = start_example(cleanup, bin_directory, example, database)
 
         def is_serving():
             assert process.poll() is None, f"{example.program} exited with status {process.returncode} before it was signaled"
@@ -114,6 +133,7 @@ def main():
         for example in examples:
             outcome = shut_down(bin_directory, example, database, signal.SIGTERM)
             assert outcome == GRACEFUL, f"{program} {example.arguments} did not shut down gracefully: {outcome}"
+            check_signal_during_start(bin_directory, example, database)
 
         outcome = shut_down(bin_directory, examples[0], database, signal.SIGKILL)
         assert outcome == {"exit status": -signal.SIGKILL, "peer reports": "failed"}, f"the control did not detect a crash: {outcome}"

@@ -74,6 +74,8 @@ int main(int argc, char** argv) try {
   });
   open_port(server, 8000 + std::stoi(number));
   std::thread server_thread([&] { server.listen_after_bind(); });
+  while (!server.is_running())  // Until then, server.stop() would have no effect.
+    std::this_thread::yield();
 
   // The HTTP port is open, so this member can start owning keys.
   cluster.serve_when_joined();
