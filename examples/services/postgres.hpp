@@ -30,12 +30,7 @@ class postgres {
       values.push_back(parameter.c_str());
     connection link = take_idle();
     if (!link) link = connect();
-    const std::unique_ptr<PGresult, decltype(&PQclear)> result(
-        PQexecParams(link.get(), statement, static_cast<int>(values.size()), nullptr, values.data(),
-                     nullptr, nullptr, 0),
-        PQclear);
-    const ExecStatusType status = PQresultStatus(result.get());
-    if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) fail(link);
+    const result_ptr result = execute(link, statement, values);
 
     rows found;
     for (int row = 0; row < PQntuples(result.get()); ++row) {
@@ -50,6 +45,31 @@ class postgres {
 
  private:
   using connection = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+  using result_ptr = std::unique_ptr<PGresult, decltype(&PQclear)>;
+
+  /// Like PQexecParams(), but with a timeout. The server's own timeout can't help if the server
+  /// hangs, or if a commit waits for a standby.
+  static result_ptr execute(const connection& link, const char* statement,
+                            const std::vector<const char*>& values = {}) {
+    constexpr int timeout_ms = 6000;
+    if (PQsendQueryParams(link.get(), statement, static_cast<int>(values.size()), nullptr,
+                          values.data(), nullptr, nullptr, 0) == 0)
+      fail(link);
+    for (result_ptr last(nullptr, PQclear);;) {
+      while (PQisBusy(link.get()) != 0) {
+        pollfd input{PQsocket(link.get()), POLLIN, 0};
+        if (::poll(&input, 1, timeout_ms) == 0)
+          throw std::runtime_error("timed out waiting for the database");
+        if (PQconsumeInput(link.get()) == 0) fail(link);
+      }
+      // The statement's result can be followed by an error of its commit.
+      PGresult* const next = PQgetResult(link.get());
+      if (next == nullptr) return last;
+      last.reset(next);
+      const ExecStatusType status = PQresultStatus(next);
+      if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK) fail(link);
+    }
+  }
 
   /// The exception may reach a client, so only the log has the server's address and the data.
   [[noreturn]] static void fail(const connection& link) {
@@ -76,7 +96,7 @@ class postgres {
     const char* const values[] = {"5", "4000", "2", "1", address_.c_str(), nullptr};
     connection link(PQconnectdbParams(names, values, 1), PQfinish);
     if (PQstatus(link.get()) != CONNECTION_OK) fail(link);
-    PQclear(PQexec(link.get(), "SET statement_timeout = '5s'"));
+    execute(link, "SET statement_timeout = '5s'");
     return link;
   }
 

@@ -110,6 +110,13 @@ class Shop(unittest.TestCase):
         self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (503, "the database request failed\n"))
         self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
 
+    def test_a_request_fails_if_its_commit_waits_for_a_standby_that_is_gone(self):
+        tenant = self.tenant_of("shop-1")
+        for statement in "ALTER SYSTEM SET synchronous_standby_names = 'gone'", "ALTER SYSTEM SET synchronous_commit = on", "SELECT pg_reload_conf()":
+            self.shops.database.query(statement)
+        timeout = 503, "timed out waiting for the database\n"
+        eventually(lambda: self.exchange(self.connect(), "POST", "/cart/anvil", tenant) == timeout)
+
     def test_a_write_succeeds_after_the_database_has_restarted_and_after_its_owner_has_crashed(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
         self.shops.database.stop()
