@@ -227,6 +227,8 @@ void protocol::handle_member_request(const packet_received& input, const classif
   } else if (const auto* delta = std::get_if<view_delta>(&content.body)) {
     anti_entropy_.on_delta(peer, *delta);
     compare_digests(content.from, peer);
+  } else if (!is_established() && !content.from.is_starting) {
+    compare_digests(content.from, peer);  // We can serve as soon as we have this peer's list.
   }
 }
 
@@ -254,6 +256,7 @@ void protocol::compare_digests(const sender& from, const classified_sender& peer
     admission_.on_view_differs();
     return anti_entropy_.digest_differs(peer.index, from.known_members);
   }
+  shared_.seniority.on_peer_view({from.is_starting, 0});
   if (!shared_.is_rejected()) joiner_.on_agreement(shared_.address_of(peer.index));
   anti_entropy_.digest_agrees();
 }

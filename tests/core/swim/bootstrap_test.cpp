@@ -1,5 +1,6 @@
 // A member that must not serve alone may own keys only after it has joined a running cluster, or
 // has repeated evidence that there is none.
+#include <algorithm>
 #include <lifering/error.hpp>
 #include <vector>
 
@@ -207,4 +208,50 @@ TEST_CASE("bootstrap_expect does not delay a member that joins a running cluster
     cluster.stop(pod);
   const std::size_t late = cluster.start();
   CHECK(cluster.run_until([&] { return cluster.is_bootstrapped(late); }, 100ms));
+}
+
+TEST_CASE("newcomers behind a brief fault serve only once they know every member",
+          "[swim][bootstrap]") {
+  const std::string fault = GENERATE("a firewall", "one of two lookups fails");
+  const std::uint64_t seed = GENERATE(range(1U, 20U));
+  CAPTURE(fault, seed);
+  constexpr std::size_t running = 3;
+  config settings;
+  settings.expects_join = true;
+  test_cluster cluster(running, settings, seed);
+  cluster.command(0, join_command{command_id{1000}, {}, 10s});
+  cluster.form();
+
+  std::vector<endpoint> old_pods;
+  std::vector<endpoint> new_pods;
+  for (std::size_t pod = 0; pod < running; ++pod) {
+    old_pods.push_back(cluster.at(pod).address);
+    new_pods.push_back(cluster.at(cluster.add("new-" + std::to_string(pod))).address);
+  }
+  const base::time_point fault_ends = cluster.now() + 1s;
+  const auto is_blocked = [&](std::size_t from, std::size_t to) {
+    return fault == "a firewall" && cluster.now() < fault_ends &&
+           (from < running) != (to < running);
+  };
+  cluster.rejects_stream = is_blocked;
+  cluster.filter = [&](std::size_t from, std::size_t to, auto&) { return !is_blocked(from, to); };
+  cluster.resolver = [&](const std::string& name) -> seed_resolved {
+    if (name == "new") return {name, new_pods, {}};
+    if (fault == "a firewall" || cluster.now() >= fault_ends) return {name, old_pods, {}};
+    return {name, {}, errc::timed_out};
+  };
+  std::size_t serving = 0;
+  cluster.on_effects = [&](std::size_t pod, const effects& out) {
+    const auto is_start = [](const effect& each) { return holds_alternative<bootstrapped>(each); };
+    if (pod < running || std::ranges::none_of(out.list(), is_start)) return;
+    ++serving;
+    view_entry found;
+    for (std::size_t peer = 0; peer < running; ++peer)
+      CHECK(cluster.machine(pod).find_member(cluster.name(peer), found));
+  };
+  for (std::size_t pod = running; pod < cluster.size(); ++pod) {
+    cluster.command(pod, join_command{command_id{1000}, {"old", "new"}, 10s});
+    cluster.run_for(70ms);  // So that they don't retry at the same moment.
+  }
+  CHECK(cluster.run_until([&] { return serving == new_pods.size(); }, 4s));
 }

@@ -49,8 +49,10 @@ void bootstrapper::on_join(const std::vector<std::string>& seeds) {
   if (shared_.now() - own.proposed_at() >= max_wait) own.confirm(shared_.now());
 }
 
-void bootstrapper::on_lookup(const std::string& seed, const seed_lookups& all) {
-  unresolved_.erase(seed);
+void bootstrapper::on_lookup(const seed_resolved& result, const seed_lookups& all) {
+  unresolved_.erase(result.seed);
+  failed_lookups_.erase(result.seed);
+  if (result.addresses.empty()) failed_lookups_.insert(result.seed);
   if (shared_.seniority.is_confirmed()) return;
   needs_evaluation_ = true;
   std::erase_if(seeds_, [&all](const seed_state& each) { return !resolves_to(all, each.address); });
@@ -153,10 +155,10 @@ bool bootstrapper::awaits_seed() const noexcept {
 bool bootstrapper::awaits_first_contact() const noexcept {
   if (!shared_.seniority.is_proposing() || shared_.now() >= started_ + max_wait) return false;
   if (shared_.peer_count() == 0) return has_seeds_ && !is_only_seed_;
-  return shared_.settings.bootstrap_expect == 0 &&
-         std::ranges::any_of(seeds_, [this](const seed_state& seed) {
-           return seed.has_refused && shared_.table.find_address(seed.address) == no_member;
-         });
+  if (shared_.settings.bootstrap_expect > 0) return false;
+  return !failed_lookups_.empty() || std::ranges::any_of(seeds_, [this](const seed_state& seed) {
+    return seed.has_refused && shared_.table.find_address(seed.address) == no_member;
+  });
 }
 
 bool bootstrapper::is_awaited(const seed_state& seed) const noexcept {
@@ -186,6 +188,12 @@ bool bootstrapper::may_own_keys(bool is_searching) const noexcept {
   return counted >= expected || (has_joined && has_serving_peer());
 }
 
+bool bootstrapper::has_joined_cluster() const noexcept {
+  const seniority& own = shared_.seniority;
+  return own.has_met_established_peer() && (own.has_cluster_view() || own.is_established()) &&
+         shared_.connectivity() == connectivity::joined;
+}
+
 bool bootstrapper::has_lost_contact() const noexcept {
   return !is_overruled_ && shared_.peer_count() > 0 &&
          local_.last_accepted() < shared_.now() - shared_.probe_interval();
@@ -195,8 +203,7 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
   seniority& own = shared_.seniority;
   if (shared_.awaits_name()) return withdraw();
   if ((own.is_confirmed() && is_bootstrapped_) || !shared_.running()) return;
-  if (!own.is_confirmed() && own.has_met_established_peer() &&
-      shared_.connectivity() == connectivity::joined) {
+  if (!own.is_confirmed() && has_joined_cluster()) {
     own.confirm(shared_.now());
     rejection_ = {};
     seeds_ = {};
@@ -207,7 +214,7 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
     deadline_ = std::min(deadline_, shared_.now() + max_wait);
     next_request_ = shared_.now();
   }
-  if (own.is_proposing()) advance_proposal(is_joining);
+  if (own.is_proposing()) advance_proposal(is_joining || own.has_met_established_peer());
   // A confirmed member may still lack the members that `bootstrap_expect` requires.
   const bool may_serve =
       own.is_confirmed() && awaits_bootstrap() ? may_own_keys(is_searching) : own.is_established();
@@ -217,7 +224,7 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
 
 void bootstrapper::advance_proposal(bool is_joining) {
   const bool is_overdue = shared_.now() >= deadline_;
-  if (is_joining && !is_overdue) {  // The joiner is contacting the seeds.
+  if (is_joining && !is_overdue) {  // We may be about to join a running cluster.
     next_request_ = deadline_;
     needs_evaluation_ = true;
     return;

@@ -1,10 +1,10 @@
 // Decides when a new process may serve, and whether its seeds have rejected it. It takes the
 // process through the stages of state/seniority.hpp.
 //
-// A process that joins an established cluster serves immediately. Any other process is about to
-// found (bootstrap) a cluster, which is harmful if one is running already. So it first makes a
-// *proposal*: it reports that it intends to serve, and since when.
-// It does so when one of these conditions holds:
+// A process that joins an established cluster serves as soon as it has the member list. Any other
+// process is about to found (bootstrap) a cluster, which is harmful if one is running already. So
+// it first makes a *proposal*: it reports that it intends to serve, and since when. It does so when
+// one of these conditions holds:
 //
 //   - `serve_alone` is set, and `bootstrap_expect` is not.
 //   - With `bootstrap_expect`: that many members with a weight are present.
@@ -41,8 +41,8 @@ class bootstrapper {
 
   /// The application has begun to join through these seeds.
   void on_join(const std::vector<std::string>& seeds);
-  /// The lookup of `seed` has ended, and `all` has the addresses of all seeds.
-  void on_lookup(const std::string& seed, const seed_lookups& all);
+  /// The lookup of a seed has ended, and `all` has the addresses of all seeds.
+  void on_lookup(const seed_resolved& result, const seed_lookups& all);
   /// An exchange with a seed has ended. If the seed has rejected us, returns our result in that
   /// conflict. Otherwise returns `won`.
   conflict_result on_exchange(const endpoint& address, const stream_outcome& outcome);
@@ -64,8 +64,7 @@ class bootstrapper {
   bool awaits_seed() const noexcept;
   /// Whether a failed lookup or a refused connection may be hiding a running cluster, so that this
   /// process must wait until `max_wait` after its start. Other newcomers may be behind the same
-  /// firewall, so after meeting them it still waits for a seed that refuses connections, unless
-  /// there are `bootstrap_expect` of them.
+  /// fault, so meeting them doesn't end the wait, unless there are `bootstrap_expect` of them.
   /// Evidence: the scenarios start-behind-brief-fault and two-start-behind-brief-fault.
   bool awaits_first_contact() const noexcept;
   /// Whether we are in an established cluster in which another member has started to own keys.
@@ -114,6 +113,10 @@ class bootstrapper {
   bool is_awaited(const seed_state& seed) const noexcept;
   /// Whether the options allow this member to own keys; see the top of this file.
   bool may_own_keys(bool is_searching) const noexcept;
+  /// Whether we are in an established cluster, and have its member list. Without that list, we
+  /// would take the keys of the members that we don't know yet. Evidence: the test "newcomers
+  /// behind a brief fault serve only once they know every member".
+  bool has_joined_cluster() const noexcept;
   /// Whether we have peers, but none has just accepted us. If we began to own keys now, we might
   /// take all of them. Evidence: the scenario isolated-before-bootstrap.
   bool has_lost_contact() const noexcept;
@@ -130,7 +133,8 @@ class bootstrapper {
   stream_handler& streams_;
   const base::time_point started_ = shared_.now();
   std::vector<seed_state> seeds_;
-  std::set<std::string> unresolved_;  ///< The seeds whose first lookup has not ended.
+  std::set<std::string> unresolved_;      ///< The seeds whose first lookup has not ended.
+  std::set<std::string> failed_lookups_;  ///< The seeds whose last lookup has found no address.
   /// The application is going to join, but has not told us its seeds yet.
   bool expects_join_ = shared_.settings.expects_join;
   bool has_seeds_ = false;  ///< The application has told us at least one seed.

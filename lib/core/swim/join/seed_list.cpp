@@ -19,7 +19,7 @@ void seed_list::clear() noexcept {
 seed_addresses seed_list::on_resolved(const seed_resolved& result) {
   const bool is_definite = !result.error || result.is_unknown_name;
   if (is_definite && !result.is_remembered) lookups_[result.seed] = result.addresses;
-  bootstrapper_.on_lookup(result.seed, lookups_);
+  bootstrapper_.on_lookup(result, lookups_);
   const bool is_awaited = awaited_.erase(result.seed) > 0;
   // Once we have joined, we drop the peer addresses that were saved before our restart. Unrelated
   // processes may have those addresses by now.

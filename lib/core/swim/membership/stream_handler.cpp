@@ -326,6 +326,7 @@ void stream_handler::resume_exchange(stream_state& state) {
     return close(state,
                  {errc::unreachable, "the seed is misconfigured: " + peer->rejection.detail});
   }
+  if (is_member) shared_.seniority.on_peer_view(state.peer_rank);
   if (shared_.self()->epoch != state.epoch) send_own_entry(state);
   // A process that waits for its name only fetches the view, so its epoch was not accepted.
   // Evidence: the scenario replacement-starts-early.

@@ -52,6 +52,9 @@ class seniority {
   /// member to member, so it survives their restarts.
   void on_peer(rank peer, base::time_point now) noexcept;
   bool has_met_established_peer() const noexcept { return has_met_established_peer_; }
+  /// We have fetched the member list of a peer with this rank, or have found it equal to ours.
+  void on_peer_view(rank peer) noexcept { has_cluster_view_ |= !peer.is_starting; }
+  bool has_cluster_view() const noexcept { return has_cluster_view_; }
 
   /// What we report to a process that conflicts with our cluster.
   rank cluster_rank(base::time_point now) const noexcept;
@@ -72,6 +75,7 @@ class seniority {
 
   stage stage_ = stage::waiting;
   bool has_met_established_peer_ = false;
+  bool has_cluster_view_ = false;
   base::time_point proposed_at_ = base::never;
   base::time_point named_at_ = base::never;             ///< See own_age_ms().
   base::time_point cluster_proposed_at_ = base::never;  ///< The earliest proposal in our cluster.
