@@ -224,7 +224,7 @@ TEST_CASE("a flood of fake members in the name of a real member admits none of t
   CHECK(all[1]->run_command("send-reliably n2 hello").has("ok"));
   CHECK(attack.is_running());
   CHECK(attack.end_and_get_growth() < 64);
-  CHECK(all[1]->stat("dropped_unanswered") > 0);
+  CHECK(eventually([&] { return all[1]->stat("dropped_unanswered") > 0; }));
   for (const auto& each : all)
     CHECK(each->member_count() == 4);
   for (const auto& each : all)
