@@ -2,7 +2,6 @@
 // and freeze.
 #include <httplib.h>
 #include <signal.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <atomic>
@@ -62,12 +61,6 @@ class deployment {
     const auto response = send(method, tenant, session);
     return response.status == 200 ? response.get_header_value("X-Instance")
                                   : std::to_string(response.status);
-  }
-
-  /// Returns once all threads of the backend have stopped.
-  void freeze(const std::string& name) {
-    (*this)[name].signal(SIGSTOP);
-    REQUIRE(::waitpid((*this)[name].pid(), nullptr, WUNTRACED) > 0);
   }
 
  private:
@@ -167,7 +160,7 @@ TEST_CASE("tenant_router fails over from a backend that is killed or frozen", "[
   deployment service(2, {"--timeout", "3000"});
   const std::string owner = service.served_by("GET", "acme");
   const std::string other = owner == "1" ? "2" : "1";
-  service.freeze(owner);
+  service[owner].signal(SIGSTOP);
   CHECK(service.served_by("GET", "acme") == other);
   service[owner].signal(SIGCONT);
   CHECK(eventually([&] { return service.served_by("GET", "acme") == owner; }));
@@ -182,7 +175,7 @@ TEST_CASE("tenant_router sends requests to another backend if the owner has too 
   deployment service(2, {"--timeout", "60000", "--busy", "2"});
   const std::string owner = service.served_by("GET", "acme");
   const std::string other = owner == "1" ? "2" : "1";
-  service.freeze(owner);  // Its requests stay in flight.
+  service[owner].signal(SIGSTOP);  // Its requests stay in flight.
   std::atomic<int> spilled = 0;
   std::vector<std::jthread> requests;
   for (int i = 0; i < 12; ++i) {

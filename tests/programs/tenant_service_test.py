@@ -11,7 +11,6 @@ import os
 import pathlib
 import queue
 import secrets
-import signal
 import socket
 import subprocess
 import sys
@@ -20,7 +19,7 @@ import threading
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from servers import PATIENCE, Postgres, unread_bytes_at, wait_until
+from servers import PATIENCE, Postgres, freeze, unread_bytes_at, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]
 SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/services/tenant_service"
@@ -261,8 +260,7 @@ class TenantService(unittest.TestCase):
         a.add(tenant, "third")
         threads = a.threads()
 
-        c.process.send_signal(signal.SIGSTOP)
-        os.waitpid(c.process.pid, os.WUNTRACED)
+        freeze(c.process, True)
         take = a.take(tenant)
         add = a.service.Add.future(AddRequest(tenant=tenant, item="in doubt"), timeout=PATIENCE)
         wait_until(lambda: any(unread_bytes_at(c.address)), "the call has reached c")
@@ -316,14 +314,14 @@ class TenantService(unittest.TestCase):
             if proxy.is_holding.is_set():
                 break
             late_call.result()
-        c.process.send_signal(signal.SIGSTOP)
+        freeze(c.process, True)
         wait_until(lambda: not a.service.List.future(ListRequest(tenant=tenant)).exception(), "c has a successor")
         self.assertIn(a.add(tenant, "successor"), ("a", "b"))
         response = proxy.let_pass()
         self.assertIn("successor", self.database.items(tenant))
 
         # When c wakes, its call fails, unless it was still waiting for the tenant and can be retried.
-        c.process.send_signal(signal.SIGCONT)
+        freeze(c.process, False)
         if late_call.exception(PATIENCE):
             c.add(tenant, "late")
         self.assertEqual(self.database.items(tenant), {"late", "successor"})

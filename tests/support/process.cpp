@@ -96,7 +96,12 @@ void process::close_input() {
 }
 
 void process::signal(int number) const {
-  if (!status_) ::kill(pid_, number);
+  if (status_) return;
+  ::kill(pid_, number);
+  if (number != SIGSTOP) return;
+  // One thread takes the signal and stops the others, which run on until that thread is scheduled.
+  siginfo_t ignored{};
+  ::waitid(P_PID, static_cast<id_t>(pid_), &ignored, WSTOPPED | WEXITED | WNOWAIT);
 }
 
 void process::pump(std::chrono::milliseconds patience) {

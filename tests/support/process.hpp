@@ -26,6 +26,7 @@ class process {
   void write(std::string_view text);
   void close_input();
 
+  /// For SIGSTOP, this returns only when all threads have stopped.
   void signal(int number) const;
 
   pid_t pid() const { return pid_; }

@@ -67,6 +67,7 @@ def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
 
 
 def freeze(process, is_frozen):
+    """Waits until the process has stopped, since on a busy machine most of its threads run on for a while after SIGSTOP."""
     process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
     if is_frozen:
         os.waitid(os.P_PID, process.pid, os.WSTOPPED)

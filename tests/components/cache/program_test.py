@@ -787,12 +787,11 @@ def greedy_client():
     with Members("--threads", "1", count=1) as members:
         greedy, modest = (socket.create_connection(client_address(0), PATIENCE) for _ in range(2))
         eventually(lambda: stat(0, "curr_connections") == 3)
-        members[0].send_signal(signal.SIGSTOP)  # So that the member finds both in the same poll, in this order.
-        os.waitpid(members[0].pid, os.WUNTRACED)
+        freeze(members[0], True)  # So that the member finds both in the same poll, in this order.
         greedy.sendall(b"stats\r\n" * 20 + b"quit\r\n")
         modest.sendall(b"get missing\r\n")
         eventually(lambda: fcntl.ioctl(modest, termios.TIOCOUTQ, bytes(4)) == bytes(4))  # It has arrived.
-        members[0].send_signal(signal.SIGCONT)
+        freeze(members[0], False)
         with greedy, modest:
             assert b"STAT get_misses 1\r\n" in greedy.makefile("rb").read()
 
@@ -952,11 +951,11 @@ def crash_and_freeze():
         members[1].wait()
         expect(hits(0, "a"), 500)
         members.start(1)
-        members[2].send_signal(signal.SIGSTOP)
+        freeze(members[2], True)
         eventually(lambda: all(stat(n, "shards_held") == SHARDS for n in (0, 1)))
         expect(hits(1, "a"), 500)
         fill("b")
-        members[2].send_signal(signal.SIGCONT)
+        freeze(members[2], False)
         expect(hits(2, "a"), 0)
         eventually(lambda: hits(2, "b") == 500)
         expect(stat(2, "resets"), 1)

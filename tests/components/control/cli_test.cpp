@@ -1,6 +1,5 @@
 // The `lifering` program against agents.
 #include <sys/resource.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -14,17 +13,6 @@
 #include "support/sanitized.hpp"
 
 using namespace lifering_test;
-
-namespace {
-
-/// Sends SIGSTOP, and waits until all threads of the agent have stopped.
-void freeze_agent(agent& frozen) {
-  frozen.child().signal(SIGSTOP);
-  siginfo_t ignored{};
-  REQUIRE(::waitid(P_PID, static_cast<id_t>(frozen.child().pid()), &ignored, WSTOPPED) == 0);
-}
-
-}  // namespace
 
 TEST_CASE("the CLI can make an agent join a cluster, drain, force-leave a failed peer and leave") {
   const scratch_directory directory;
@@ -50,7 +38,7 @@ TEST_CASE("the CLI can make an agent join a cluster, drain, force-leave a failed
   CHECK(eventually_logs(first, ": draining."));
   CHECK(eventually_logs(first, "Control request from user " + std::to_string(::getuid())));
 
-  freeze_agent(second);
+  second.child().signal(SIGSTOP);
   const auto unconfirmed = run_cli_at(at, {"uncordon", "--wait", "--timeout=0.1", "--json"});
   CHECK(unconfirmed.code == 75);
   CHECK(unconfirmed.json_output()["lagging"][0].text() == second.name());
@@ -302,7 +290,7 @@ TEST_CASE(
     return run_to_end({"/usr/bin/env", "curl", "-sf", "--unix-socket", at, "localhost/ready"})
                .code == 0;
   };
-  freeze_agent(second);  // The closed port of a killed peer would leave no doubt.
+  second.child().signal(SIGSTOP);  // The closed port of a killed peer would leave no doubt.
   CHECK(eventually([&] { return !is_ready(); }));
   CHECK(eventually(is_ready));
   second.kill();
@@ -388,7 +376,7 @@ TEST_CASE(
         agent::words{"--control", directory / name + ".sock", "--tolerated-outage", "60000"}));
   }
   await_agreement(all, 3);
-  freeze_agent(*all[2]);
+  all[2]->child().signal(SIGSTOP);
   process drain({LIFERING_CLI, "--at", at, "drain", "b", "--wait", "--timeout=8"});
   const auto a_eventually_sees_b = [&](const std::string& phase) {
     return eventually([&] {
