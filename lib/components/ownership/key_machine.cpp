@@ -190,13 +190,13 @@ time_point key_machine::advance(time_point now) {
          ++lanes_[id].hung_count)
       running.extract(running.begin()).mapped()->tenure->running_entry.reset();
   }
-  const shard_set shards_to_move = leases_.shards_to_release(now) | exhausted_;
-  begin_moves(shards_to_move, now);
+  begin_moves(leases_.shards_to_release(now), now);
+  if (!exhausted_.empty()) begin_moves(exhausted_, now);
 
   time_point next = base::never;
   // The iterator moves on first, because advance_move() may erase the shard from the set.
   for (auto each = moving_shards_.begin(); each != moving_shards_.end();)
-    next = earliest_after(now, {next, advance_move(*each++, shards_to_move, now)});
+    next = earliest_after(now, {next, advance_move(*each++, now)});
   for (const lane_id id : all_lanes) {
     start_queued_calls(id, now);
     next = earliest_after(now, {next, oldest_call_hung_at(id)});
@@ -369,7 +369,7 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   };
   // A shard without keys needs no handler, so it doesn't wait for its turn. Thousands of others may
   // be waiting, and we get here after each handler call, so we visit only those that can begin.
-  (shards_to_move - occupied_).for_each(try_begin);
+  shards_to_move.for_each_except(occupied_, try_begin);
   if (has_lease_)
     shards_to_move.for_each_while([&](shard_id id) { return !try_begin(id) || !is_full(); });
 }
@@ -382,10 +382,11 @@ void key_machine::begin_move(shard_id id, time_point now) {
 }
 
 /// Does what is due for a moving shard, and returns when to call this function again.
-time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_move, time_point now) {
+time_point key_machine::advance_move(shard_id id, time_point now) {
   shard_state& shard = shard_at(id);
   if (shard.phase == shard_phase::deferred) {
-    if (!shards_to_move.contains(id)) set_phase(id, shard_phase::open, now);
+    if (!leases_.shards_to_release(now).contains(id) && !exhausted_.contains(id))
+      set_phase(id, shard_phase::open, now);
     return base::never;
   }
   if (shard.phase == shard_phase::draining) {

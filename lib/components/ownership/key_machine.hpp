@@ -307,7 +307,7 @@ class key_machine {
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
   /// Does what is due for a shard that we are handing off, and returns when to call it again.
-  time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
+  time_point advance_move(shard_id id, time_point now);
   /// For how long a move that began at `since` waits for running requests to end.
   duration drain_time_limit(time_point since) const;
   /// Checks, without blocking, whether the requests running on a moving shard have ended or timed

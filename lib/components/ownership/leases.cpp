@@ -72,6 +72,7 @@ void leases::holder_confirmed(time_point now) {
 void leases::released(shard_id id) {
   LIFERING_CHECK(held_.contains(id));
   held_.erase(id);
+  releasable_.erase(id);
   changed_.insert(id);
   // If the ring still assigns the shard to us, list the store in order to acquire it again.
   if (sessions_.assigned_to_us().contains(id)) want_list(urgency::immediate);
@@ -590,6 +591,9 @@ void leases::acquire_shards(std::uint64_t term) {
 
 void leases::reassess(time_point now) {
   ++revision_;
+  // We keep serving a shard until its next holder has requested it, and so has shown that it is
+  // ready.
+  releasable_ = (held_ - sessions_.assigned_to_us()) & sessions_.ready_to_move();
   reachability_.reassess(sessions_, group_.record(), listed_at_, now);
   const bool has_conflict = !reachability_.conflict().empty();
   if (!has_conflict && !conflict_since_) return;
@@ -627,6 +631,7 @@ void leases::note_rollback(const std::string& evidence, time_point now) {
 void leases::end_session() {
   own_.end();
   held_.clear();
+  releasable_.clear();
   is_first_grace_period_over_ = false;
   note_all_shards_changed();
 }
@@ -647,11 +652,8 @@ void leases::notify_successors() {
 
 // --- Outputs ---
 
-// We keep serving a shard until its next holder has requested it, and so has shown that it is
-// ready.
-shard_set leases::shards_to_release(time_point now) const {
-  if (now >= releases_all_at_ || conflict_since_) return held_;
-  return (held_ - sessions_.assigned_to_us()) & sessions_.ready_to_move();
+const shard_set& leases::shards_to_release(time_point now) const {
+  return now >= releases_all_at_ || conflict_since_ ? held_ : releasable_;
 }
 
 shard_set leases::take_changed_shards() {

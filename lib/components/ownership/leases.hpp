@@ -182,7 +182,7 @@ class leases {
   /// forms the high bits of the shard's fencing tokens.
   std::uint64_t term(shard_id id) const { return held_.contains(id) ? terms_[id] : 0; }
   /// The shards that we hold, and whose keys should now be released.
-  shard_set shards_to_release(time_point now) const;
+  const shard_set& shards_to_release(time_point now) const;
   /// During a leave, the time from which shards_to_release() contains all our shards.
   time_point releases_all_at() const { return releases_all_at_; }
   /// The time at which a leave abandons the keys that it has not released.
@@ -348,6 +348,9 @@ class leases {
 
   // Our shards.
   shard_set held_;
+  /// The held shards that their next holder has requested. The set is stored, because it is needed
+  /// after each call of a handler.
+  shard_set releasable_{settings_.shard_bits};
   /// The shards that we will acquire once the group's counter for fencing tokens has been
   /// increased.
   shard_set acquirable_;

@@ -64,13 +64,18 @@ class shard_set {
       return true;
     });
   }
+  /// Like for_each() on the difference of the two sets, but needs no temporary set.
+  void for_each_except(const shard_set& excluded, auto visit) const {
+    for (std::size_t i = 0; i < words_.size(); ++i) {
+      for (std::uint64_t rest = words_[i] & ~excluded.words_[i]; rest != 0; rest &= rest - 1)
+        visit(first_shard_in(i, rest));
+    }
+  }
   /// Like for_each(), but stops when `visit` returns false.
   void for_each_while(auto visit) const {
     for (std::size_t i = 0; i < words_.size(); ++i) {
       for (std::uint64_t rest = words_[i]; rest != 0; rest &= rest - 1) {
-        if (!visit(
-                static_cast<shard_id>(i * 64 + static_cast<std::size_t>(std::countr_zero(rest)))))
-          return;
+        if (!visit(first_shard_in(i, rest))) return;
       }
     }
   }
@@ -93,6 +98,10 @@ class shard_set {
   friend bool operator==(const shard_set&, const shard_set&) = default;
 
  private:
+  static shard_id first_shard_in(std::size_t word_index, std::uint64_t word) {
+    return static_cast<shard_id>(word_index * 64) + static_cast<shard_id>(std::countr_zero(word));
+  }
+
   shard_set&& combine(const shard_set& other, auto operation) {
     std::ranges::transform(words_, other.words_, words_.begin(), operation);
     return std::move(*this);
