@@ -58,8 +58,10 @@ class postgres {
     for (result_ptr last(nullptr, PQclear);;) {
       while (PQisBusy(link.get()) != 0) {
         pollfd input{PQsocket(link.get()), POLLIN, 0};
-        if (::poll(&input, 1, timeout_ms) == 0)
+        if (::poll(&input, 1, timeout_ms) == 0) {
+          std::cerr << "database error: no response for " + std::to_string(timeout_ms) + " ms\n";
           throw std::runtime_error("timed out waiting for the database");
+        }
         if (PQconsumeInput(link.get()) == 0) fail(link);
       }
       // The statement's result can be followed by an error of its commit.
