@@ -348,8 +348,8 @@ class leases {
 
   // Our shards.
   shard_set held_;
-  /// The held shards that their next holder has requested. The set is stored, because it is needed
-  /// after each call of a handler.
+  /// The held shards that are no longer assigned to us, and are ready to move. The set is stored,
+  /// because it is needed after each call of a handler.
   shard_set releasable_{settings_.shard_bits};
   /// The shards that we will acquire once the group's counter for fencing tokens has been
   /// increased.

@@ -228,7 +228,7 @@ void protocol::handle_member_request(const packet_received& input, const classif
     anti_entropy_.on_delta(peer, *delta);
     compare_digests(content.from, peer);
   } else if (!is_established() && !content.from.is_starting) {
-    compare_digests(content.from, peer);  // We can serve as soon as we have this peer's list.
+    compare_digests(content.from, peer);  // Plain gossip. We need this peer's list to serve.
   }
 }
 

@@ -222,9 +222,9 @@ void bootstrapper::update(bool is_joining, bool is_searching) {
     shared_.emit(bootstrapped{!has_serving_peer()});
 }
 
-void bootstrapper::advance_proposal(bool is_joining) {
+void bootstrapper::advance_proposal(bool may_join_cluster) {
   const bool is_overdue = shared_.now() >= deadline_;
-  if (is_joining && !is_overdue) {  // We may be about to join a running cluster.
+  if (may_join_cluster && !is_overdue) {
     next_request_ = deadline_;
     needs_evaluation_ = true;
     return;

@@ -123,7 +123,7 @@ class bootstrapper {
   /// Establishes this member if no seed can reject it any more, and otherwise contacts the seeds
   /// again.
   /// Evidence: the scenario two-bad-newcomers.
-  void advance_proposal(bool is_joining);
+  void advance_proposal(bool may_join_cluster);
   /// Notes that the rejecting seed is gone or not serving. Clears the rejection once that has
   /// lasted for `seed_restart_time`.
   void on_rejecting_seed_gone() noexcept;
@@ -133,7 +133,7 @@ class bootstrapper {
   stream_handler& streams_;
   const base::time_point started_ = shared_.now();
   std::vector<seed_state> seeds_;
-  std::set<std::string> unresolved_;      ///< The seeds whose first lookup has not ended.
+  std::set<std::string> unresolved_;      ///< The seeds that a join is still looking up.
   std::set<std::string> failed_lookups_;  ///< The seeds whose last lookup has found no address.
   /// The application is going to join, but has not told us its seeds yet.
   bool expects_join_ = shared_.settings.expects_join;
