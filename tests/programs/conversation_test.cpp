@@ -290,13 +290,12 @@ TEST_CASE("send accepts a quoted member name that contains a space", "[conversat
   CHECK(json::parse(*line)["text"].text() == "hello  you");
 }
 
-TEST_CASE("a seed that can't be found is reported once, and the agent serves alone",
+TEST_CASE("a seed that can't be found is reported once, and the agent still forms a cluster",
           "[conversation]") {
   agent one("a", {"no-such-host.invalid:7946"});
   agent other("b", {one.address()});
   one.wait_for_event("joined", "b");
-  one.run_command("members");
-  CHECK(one.owner("key").size() == 1);
+  CHECK(eventually([&] { return !one.run_command("owner key")["owner"].is_null(); }));
   const auto warning_count = [&] {
     const auto& text = one.child().errors();
     std::size_t count = 0;
