@@ -51,7 +51,8 @@ build_of() {
 # trace BUILD COMPONENT FILE: writes the line "CHECKSUM SEED CASE" for each run, as tests/support/trace.hpp does.
 trace() {
   local program run filter=()
-  program=$(find "$1" -type f -name "${programs[$2]}" -print -quit) # The two builds may differ in their layout.
+  # The two builds may differ in their layout. The tests of packaging have further builds inside them.
+  program=$(find "$1" -path "$1/tests/package" -prune -o -type f -name "${programs[$2]}" -print -quit)
   [[ -x $program ]] || fail "${programs[$2]} has not been built in $1"
   if [[ $2 == sim ]]; then
     # Each build reads the scenarios of its own sources, since the scenario language may differ between them.
