@@ -2,6 +2,7 @@
 #include "cache/caching_member.hpp"
 #include "support/catch.hpp"
 #include "support/own_host.hpp"
+#include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering {
@@ -95,8 +96,14 @@ TEST_CASE(
     "two members share loaded and written values, and a leaving member hands off its entries") {
   testing::network network;
   std::atomic<int> loads = 0;
-  caching_member a(network.options("a"), loads);
-  caching_member b(network.options("b"), loads);
+  const auto options_of = [&](const char* name) {
+    options settings = network.options(name);
+    // With AddressSanitizer, moving the default number of shards takes 20 s of processor time.
+    if (lifering_test::is_sanitized) settings.placement.segment_bits = 10;
+    return settings;
+  };
+  caching_member a(options_of("a"), loads);
+  caching_member b(options_of("b"), loads);
   REQUIRE(testing::eventually([&] { return a.node->stats().nodes + b.node->stats().nodes == 4; },
                               1min));
   REQUIRE(a.node->wait_balanced(1min));
