@@ -114,6 +114,7 @@ TEST_CASE("a connection closes when its encryption key is removed, and reopens w
 TEST_CASE("a node's connections have TCP_NODELAY set") {
   group all;
   options given{.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off};
+  given.placement.segment_bits = 4;
   caching_member& a = all.add(given);
   given.name = "b";
   given.seeds = {a.member.self().address.to_string()};
