@@ -44,8 +44,6 @@ class Agent:
         self.address = self.ready["address"]
 
     def quit(self):
-        if self.process.poll() is None:
-            freeze(self.process, False)
         self.process.communicate("quit\n" if self.process.poll() is None else None, PATIENCE)
 
     def printed(self):
@@ -165,6 +163,7 @@ class Commands(Case):
     def test_an_unresponsive_member_is_reported_as_lagging(self):
         a, b = self.start_two()
         freeze(b.process, True)
+        self.addCleanup(freeze, b.process, False)
         a.send_command("set-weight 2")
         self.assertEqual(a.send_command("await-agreement 10"), dict(agreed=False, lagging=["b"]))
         response = a.send_command("leave")
