@@ -35,3 +35,9 @@ if(NOT LIFERING_SANITIZE)
     LAYERS base swim wire net
     LABELS unit long)
 endif()
+
+foreach(program net_test net_scripted_test net_allocation_test)
+  if(TARGET ${program})
+    target_sources(${program} PRIVATE virtual_time.cpp)
+  endif()
+endforeach()

@@ -177,6 +177,7 @@ TEST_CASE("foreign and malformed datagrams are dropped and counted") {
 TEST_CASE(
     "a missing IPv6 route does not degrade the local health of a member that is reachable by "
     "IPv4") {
+  const test::virtual_time time;
   asio::io_context context;
   peer four(context, "four");
   log_recorder log;

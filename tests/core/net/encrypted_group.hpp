@@ -12,6 +12,7 @@
 #include "net/address.hpp"
 #include "net/driver.hpp"
 #include "net/peer.hpp"
+#include "net/virtual_time.hpp"
 #include "support/catch.hpp"
 #include "wire/codec.hpp"
 
@@ -33,7 +34,7 @@ inline std::shared_ptr<keyring> keyring_of(encryption_mode mode, std::vector<std
   return keys;
 }
 
-/// A group of members, each with a separate keyring.
+/// A group of members, each with a separate keyring. It runs in virtual time.
 class encrypted_group {
  public:
   peer& add(encryption_mode mode, std::vector<std::uint8_t> keys = {1}, std::string name = {}) {
@@ -95,6 +96,7 @@ class encrypted_group {
     });
   }
 
+  virtual_time time;
   asio::io_context context;
   std::uint64_t placement = 0;  ///< Of members that are added from now on.
   std::vector<std::shared_ptr<keyring>> keyrings;

@@ -86,7 +86,7 @@ TEST_CASE(
     peer& joiner = all.add(change.joiner);
     const auto join_id = joiner.join({seed.address()});
     for (int turn = 0; turn < turns && !joiner.is_completed(join_id); ++turn)
-      all.context.run_one_for(std::chrono::milliseconds(10));
+      test::run_one(all.context);
     all.keyrings[change.index]->set_mode(change.then);
     const auto* done = joiner.completion(join_id);
     REQUIRE(done);

@@ -5,9 +5,21 @@
 #include <asio/io_context.hpp>
 #include <chrono>
 
+#include "net/virtual_time.hpp"
+
 namespace lifering::net::test {
 
 inline constexpr std::chrono::seconds wait_timeout{20};
+
+/// Runs one handler, or waits a moment for one. Virtual time passes only while none is ready.
+inline void run_one(asio::io_context& context) {
+  context.restart();
+  if (!virtual_time::is_active()) {
+    context.run_one_for(std::chrono::milliseconds(100));
+  } else if (context.poll_one() == 0) {
+    virtual_time::tick();
+  }
+}
 
 /// Returns false if the condition never became true.
 template <class Condition>
@@ -15,8 +27,7 @@ bool run_until(asio::io_context& context, Condition&& condition) {
   const auto limit = std::chrono::steady_clock::now() + wait_timeout;
   while (!condition()) {
     if (std::chrono::steady_clock::now() >= limit) return false;
-    context.restart();
-    context.run_one_for(std::chrono::milliseconds(100));
+    run_one(context);
   }
   return true;
 }
