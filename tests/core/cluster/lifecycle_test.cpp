@@ -81,6 +81,8 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
     CHECK(serving.get().error() == errc::canceled);
     frozen.reset();
     REQUIRE(monitor(member).wait_for(2, patience));
+    // The member can list the seed before its join is complete.
+    REQUIRE(eventually([&] { return member.self().phase != member_phase::joining; }));
     CHECK(member.self().phase == member_phase::draining);
   }
   SECTION("begin_leave() during the wait ends the member without an error") {
