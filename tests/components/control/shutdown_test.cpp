@@ -16,6 +16,8 @@ using namespace lifering_test;
 using namespace std::chrono_literals;
 
 constexpr std::uint16_t port = 17947;
+constexpr timeval patiently{20, 0};
+constexpr timeval briefly{0, 20'000};
 const std::string token = "0123456789abcdef";
 
 std::string request(const std::string& line, const std::string& rest = "\r\n",
@@ -23,12 +25,11 @@ std::string request(const std::string& line, const std::string& rest = "\r\n",
   return line + " HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer " + bearer + "\r\n" + rest;
 }
 
-/// Sends the bytes on a new connection, and hangs up at the first response or after 20 ms. Returns
-/// whether the response reports success.
-bool send_once(const std::string& host, const std::string& bytes) {
+/// Sends the bytes on a new connection, and hangs up at the first response or after the timeout.
+/// Returns whether the response reports success.
+bool send_once(const std::string& host, const std::string& bytes, const timeval& timeout) {
   const lifering::base::descriptor socket(::socket(AF_INET, SOCK_STREAM, 0));
   const sockaddr_in to{AF_INET, htons(port), {inet_addr(host.c_str())}, {}};
-  const timeval timeout{0, 20'000};
   for (const int option : {SO_RCVTIMEO, SO_SNDTIMEO})
     ::setsockopt(socket.get(), SOL_SOCKET, option, &timeout, sizeof timeout);
   if (::connect(socket.get(), reinterpret_cast<const sockaddr*>(&to), sizeof to) != 0) return false;
@@ -59,11 +60,11 @@ TEST_CASE("a member can be destroyed at any moment of any request", "[long]") {
                               .control_token = token,
                               .level = lifering::log_level::off});
     member.start();
-    REQUIRE(eventually([&] { return send_once(host, request("GET /members")); }));
+    REQUIRE(eventually([&] { return send_once(host, request("GET /members"), patiently); }));
     for (int i = 0; i < 4; ++i) {
       clients.emplace_back([&](const std::stop_token& stop) {
         for (; !stop.stop_requested(); ++sent)
-          if (!send_once(host, bytes)) std::this_thread::sleep_for(1ms);
+          if (!send_once(host, bytes, briefly)) std::this_thread::sleep_for(1ms);
       });
     }
     while (sent < round / 2)
