@@ -38,6 +38,8 @@ bool fails_in_child(cluster& member) {
   member.update({.metadata = "child"});
   member.begin_leave();  // The parent must not leave.
   return member.wait_for_termination().error() == errc::stopped &&
+         member.wait_for_termination().message().find("fork()") != std::string::npos &&
+         member.leave().message().find("fork()") != std::string::npos &&
          thrown_by([&] { member.start(); }) == errc::stopped &&
          member.join({"127.0.0.1:1"}).error() == errc::stopped &&
          !monitor(member).wait_for(3, patience);

@@ -9,6 +9,7 @@
 #include "cluster/flapping_cluster.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
 namespace lifecycle_test {
@@ -146,7 +147,11 @@ TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[
 TEST_CASE("serve_when_joined() waits while another process has the name, and then serves",
           "[lifecycle]") {
   pair_of_members both(never_failing_options("b"));
-  cluster next(service_options("b", seeds_of(both.first)));
+  log_recorder log;
+  auto options = service_options("b", seeds_of(both.first));
+  options.level = lifering::log_level::info;
+  options.log = log.sink();
+  cluster next(options);
   std::future<result<>> served;
   next.start().serve_when_joined(into(served));
   const std::string reason =
@@ -160,6 +165,9 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
   REQUIRE(served.wait_for(patience) == std::future_status::ready);
   CHECK(served.get());
   CHECK(eventually([&] { return next.readiness().ready && next.members().size() == 2; }));
+  next.stop();  // Waits for the log.
+  CHECK(log.contains("Name conflict"));
+  CHECK_FALSE(log.contains(": failed."));
 }
 
 TEST_CASE("a member with seeds owns no keys until it has joined, and none while it is rejected",

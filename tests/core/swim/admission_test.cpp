@@ -63,6 +63,20 @@ TEST_CASE("an unresponsive candidate is rejected with a reason after half the st
   CHECK(tested.count(event_kind::joined) == 0);
 }
 
+TEST_CASE("a member that has raised its epoch is not rejected for a request with its first epoch",
+          "[swim]") {
+  quiet_fixture tested;
+  const record_fields process = newcomer();
+  record_fields listed = process;
+  const bool is_same_process = GENERATE(true, false);
+  listed.epoch = make_epoch(generation_of(process.epoch) + 1,
+                            salt_of(process.epoch) + (is_same_process ? 0 : 1));
+  tested.machine.adopt_view(tested.now(), std::vector{make_record(listed)});
+  request_by_stream(tested, process);
+  tested.run_for(6s);
+  CHECK(is_admitted(tested) == is_same_process);
+}
+
 TEST_CASE("a rejection message fits in a frame even if it contains the longest address", "[swim]") {
   quiet_fixture tested;
   const record_fields process =

@@ -309,6 +309,9 @@ class admission {
   /// Whether this member is alive, or has been a suspect for less than `tolerated_outage`.
   bool keeps_name(member_index id) const noexcept;
   void admit(candidate& waiting);
+  /// Admits a candidate whose process is the member `id` already. If it has raised its epoch on
+  /// another connection, it no longer acks the pings for this one.
+  bool admit_if_listed(candidate& waiting, member_index id) noexcept;
   void reject_candidate(candidate& waiting, rejection reason);
   /// Rejects the candidate because its address is unusable; `problem` says why.
   void reject_address(candidate& waiting, std::string_view problem);

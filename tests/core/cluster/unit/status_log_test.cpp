@@ -54,6 +54,16 @@ TEST_CASE("a member that stays alone logs each seed's error once a minute", "[st
       "owns no keys. Check that peers can reach its advertised address, 10.0.0.1:7946"));
 }
 
+TEST_CASE("a member that has just got its name doubts its address only if it stays rejected",
+          "[status_log]") {
+  logged_status test;
+  test.status.incumbent_changed({}, test.start);
+  for (const auto time : {0s, 19s, 20s}) {
+    test.status.connectivity(connectivity::rejected, false, test.self, {}, test.start + time);
+    CHECK(test.log.contains("advertised address") == (time == 20s));
+  }
+}
+
 TEST_CASE("a peer that responds over TCP but not UDP is logged immediately, and then once a minute",
           "[status_log]") {
   logged_status test;
@@ -125,8 +135,9 @@ TEST_CASE("each event is logged with the expected text and level", "[status_log]
   for (const auto kind : {event_kind::joined, event_kind::suspected, event_kind::failed,
                           event_kind::left, event_kind::isolated, event_kind::declared_failed})
     status.member_changed(kind, *before);
-  status.incumbent_changed(peer.address);
-  status.incumbent_changed({});
+  status.incumbent_changed(peer.address, {});
+  status.incumbent_changed({}, {});
+  status.connectivity(connectivity::joined, false, peer.address, {}, {});
   status.member_updated(*before, *before);
   ++peer.epoch;
   peer.phase = lifering::member_phase::draining;
