@@ -273,6 +273,21 @@ TEST_CASE("a loader can set each key's expiry, and can report that a key is not 
   CHECK(world[0].get("huge").error() == std::errc::value_too_large);
 }
 
+TEST_CASE("an expiry of 0 keeps nothing, milliseconds::max() never ends, and the default is 1 h") {
+  std::atomic<int> loads = 0;
+  const bool is_kept = GENERATE(true, false);
+  cache_world world(1, [&](const std::string&) { return std::to_string(++loads); },
+                    {.expiry = is_kept ? milliseconds::max() : milliseconds{0}});
+  CHECK(world[0].get("key").value() == "1");
+  CHECK(world[0].get("key").value() == (is_kept ? "1" : "2"));
+  world[0].set("key", {"lasting", milliseconds::max()}).or_throw();
+  CHECK(world[0].get("key").value() == "lasting");
+  world[0].set("key", "set").or_throw();
+  CHECK(world[0].get("key").value() == (is_kept ? "set" : "3"));
+  CHECK(detail::record::of("value", 1, milliseconds::max(), {}).served_until == detail::forever);
+  CHECK(detail::record::of("value", 1, {}, {}).served_until == std::chrono::hours{1});
+}
+
 TEST_CASE("set() replaces near cache entries, and is not overwritten by a load in progress") {
   held_loads held;
   cache_world world(2, held.loader(), {.near_time = milliseconds{20}, .load_timeout = long_wait});

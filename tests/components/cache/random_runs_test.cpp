@@ -496,7 +496,8 @@ class loading_run {
   const bool has_large_values_;
   const milliseconds step_ = one_of(random_, {1ms, 5ms, 25ms, 50ms, 250ms});
   const lifering::cache_options settings_{
-      .expiry = step_ * one_of(random_, {0, 8, 20, 40}),
+      .expiry =
+          one_of<milliseconds>(random_, {milliseconds::max(), 8 * step_, 20 * step_, 40 * step_}),
       .refresh_ahead = step_ * one_of(random_, {0, 4, 30}),
       .stale_if_error = step_ * one_of(random_, {0, 10, 40, 200}),
       .near_time = step_ * one_of(random_, {0, 1, 4}),

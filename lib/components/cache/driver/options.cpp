@@ -36,7 +36,8 @@ std::optional<problem> cache_node_options::validate() const {
 std::optional<problem> cache_options::validate() const {
   using namespace std::chrono_literals;
   base::option_checks check;
-  check.range("expiry", expiry, 0ms, std::chrono::years{10});
+  if (expiry != std::chrono::milliseconds::max())
+    check.range("expiry", expiry, 0ms, std::chrono::years{10});
   check.range("refresh_ahead", refresh_ahead, 0ms, std::chrono::years{10});
   check.range("stale_if_error", stale_if_error, 0ms, std::chrono::years{10});
   check.range("near_time", near_time, 0ms, 1min);
