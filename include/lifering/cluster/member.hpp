@@ -146,11 +146,10 @@ class member_view {
   explicit operator bool() const noexcept { return member_ != nullptr; }
   bool has_value() const noexcept { return member_ != nullptr; }
 
-  /// The member, of which there must be one. It is valid while this view lives.
-  const member& operator*() const noexcept LIFERING_LIFETIMEBOUND { return *member_; }
-  const member* operator->() const noexcept LIFERING_LIFETIMEBOUND { return member_; }
-
-  /// The member. Throws std::bad_optional_access if there is none.
+  /// The member, which is valid while this view lives. All three functions throw
+  /// std::bad_optional_access if there is none, as is normal during a start.
+  const member& operator*() const LIFERING_LIFETIMEBOUND { return value(); }
+  const member* operator->() const LIFERING_LIFETIMEBOUND { return &value(); }
   const member& value() const LIFERING_LIFETIMEBOUND {
     // Lets the standard library throw the exception, so that this header compiles with
     // -fno-exceptions too.

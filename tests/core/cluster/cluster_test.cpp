@@ -15,6 +15,8 @@ using lifering::event_kind;
 TEST_CASE("a member without peers owns every key", "[cluster]") {
   cluster alone(member_options("a"));
   CHECK_FALSE(alone.owner("key").has_value());
+  CHECK_THROWS_AS(alone.owner("key")->name, std::bad_optional_access);
+  CHECK_THROWS_AS(*alone.owner("key"), std::bad_optional_access);
   alone.start();
   CHECK(alone.members().size() == 1);
   CHECK(alone.owns("key"));
