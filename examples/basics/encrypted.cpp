@@ -1,6 +1,5 @@
 // Shows that only members with the cluster's encryption key can join it.
 #include <array>
-#include <chrono>
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
@@ -26,12 +25,9 @@ int main() {
   lifering::cluster a(with_key(network.options("a"), key));
   lifering::cluster b(with_key(network.options("b"), key));
   lifering::cluster intruder(with_key(network.options("intruder"), new_key()));
-  a.start();
-  b.start();
-  intruder.start();
+  a.start().serve_when_joined().or_throw();
 
-  const bool b_joined = lifering::testing::eventually([&] { return a.ring().size() == 2; });
-  std::cout << "b was " << (b_joined ? "admitted" : "rejected") << '\n';
-  const auto attempt = intruder.join({}, std::chrono::seconds(2));
+  std::cout << "b was " << (b.start().serve_when_joined() ? "admitted" : "rejected") << '\n';
+  const auto attempt = intruder.start().serve_when_joined();
   std::cout << "the intruder was " << (attempt ? "admitted" : "rejected") << '\n';
 }

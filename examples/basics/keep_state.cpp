@@ -63,6 +63,8 @@ int main() {
   database db;
   bank at_a{a.start(), db};
   bank at_b{b.start(), db};
+  a.serve_when_joined().or_throw();
+  b.serve_when_joined().or_throw();
   if (!lifering::testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }))
     return 1;
 

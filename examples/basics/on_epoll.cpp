@@ -60,6 +60,9 @@ int main() {
     });
   });
   lifering::ownership tenants(cluster.start(), lifering::file_lease_store("leases"), {});
+  cluster.serve_when_joined([](const lifering::result<>& serving) {
+    if (!serving) std::cerr << "Not serving: " << serving.message() << '\n';
+  });
 
   // Simulate a client request. The callback may run on another thread, so it only posts the result
   // to the loop.

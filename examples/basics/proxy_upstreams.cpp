@@ -150,11 +150,8 @@ int main(int argc, char** argv) try {
     }
     std::cout << servers.size() << " servers" << std::endl;
   });
-  cluster.start();
-  cluster.serve_when_joined();
-  // If the member is still joining, a seed rejected it. Report the reason.
-  if (cluster.self().phase == lifering::member_phase::joining)
-    cluster.wait_for_termination().or_throw();
+  // This program handles no signals and can't be drained, so an error is a rejection.
+  cluster.start().serve_when_joined().or_throw();
 
   std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message() << '\n';

@@ -3,12 +3,12 @@
 #include <lifering/cluster.hpp>
 
 int main() {
-  lifering::cluster a({.name = "a", .cluster = "shop", .bind = "127.0.0.1:7001"});
-  lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:7002"});
-  lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:7003"});
-  a.start();
-  b.start().join({"127.0.0.1:7001"}).or_throw();
-  c.start().join({"127.0.0.1:7001"}).or_throw();
+  const std::vector<std::string> seeds{"127.0.0.1:7001"};
+  lifering::cluster a({.name = "a", .cluster = "shop", .bind = "127.0.0.1:7001", .seeds = seeds});
+  lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:7002", .seeds = seeds});
+  lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:7003", .seeds = seeds});
+  for (lifering::cluster* member : {&a, &b, &c})
+    member->start().serve_when_joined().or_throw();
   c.await_agreement().or_throw();  // Waits until all members have the same ring.
 
   std::cout << "user:42 belongs to " << a.owner("user:42")->name << '\n';

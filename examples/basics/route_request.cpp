@@ -49,12 +49,12 @@ int main() {
       .bind = gossip_address,
       .seeds = seeds,  // Addresses or DNS names of other members.
       .service = "10.0.0.1:8080",
-      .phase = lifering::member_phase::joining,  // Own no keys until serve_when_joined().
   });
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();  // Joins in the background.
   const auto server = start_your_server(cluster);
-  cluster.serve_when_joined();                // Starts owning keys.
+  if (const auto serving = cluster.serve_when_joined(); !serving)  // Starts owning keys.
+    std::cerr << "Not serving: " << serving.message() << '\n';
   cluster.wait_for_termination().or_throw();  // Returns after the keys are handed off.
   std::cout << "left\n";
 }

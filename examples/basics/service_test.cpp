@@ -11,7 +11,9 @@
 // them.
 class shop {
  public:
-  explicit shop(const lifering::options& options) : cluster_(options) { cluster_.start(); }
+  explicit shop(const lifering::options& options) : cluster_(options) {
+    cluster_.start().serve_when_joined().or_throw();
+  }
 
   // The name of the member that handles this customer, or "" if there is none.
   std::string route(const std::string& customer) const {

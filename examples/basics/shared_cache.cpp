@@ -31,12 +31,12 @@ struct profile_service {
 
 int main() {
   lifering::cluster a({.name = "a", .cluster = "shop", .bind = "127.0.0.1:0"});
-  lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:0"});
-  lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:0"});
   const std::vector<std::string> seeds{a.start().self().address.to_string()};
-  b.start().join(seeds).or_throw();
-  c.start().join(seeds).or_throw();
-  profile_service services[]{{a}, {b}, {c}};
+  lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
+  lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
+  profile_service services[]{{a}, {b.start()}, {c.start()}};
+  for (profile_service& each : services)
+    each.cluster.serve_when_joined().or_throw();
 
   // A real service need not wait. This program does, so that it counts in a stable cluster.
   for (profile_service& each : services) {

@@ -33,7 +33,8 @@ int main() try {
   };
   const web::server http(cluster.self().service, {{web::verb::get, "/tenants/{name}", locate}});
 
-  cluster.serve_when_joined();
+  if (const auto serving = cluster.serve_when_joined(); !serving)
+    std::cerr << "Not serving: " << serving.message() << '\n';
   return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "pins: " << error.what() << '\n';

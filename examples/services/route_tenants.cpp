@@ -44,7 +44,8 @@ int main() try {
   };
   const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});
 
-  cluster.serve_when_joined();
+  if (const auto serving = cluster.serve_when_joined(); !serving)
+    std::cerr << "Not serving: " << serving.message() << '\n';
   return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';

@@ -44,7 +44,8 @@ int main() try {
                          {{web::verb::get, "/users/{name}", get_user},
                           {web::verb::delete_, "/users/{name}", remove_user}});
 
-  cluster.serve_when_joined();
+  if (const auto serving = cluster.serve_when_joined(); !serving)
+    std::cerr << "Not serving: " << serving.message() << '\n';
   return exit_code(cluster.wait_for_termination());
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';

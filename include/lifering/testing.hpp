@@ -3,7 +3,7 @@
 //     using lifering::testing::eventually;
 //     lifering::testing::network network;
 //     lifering::cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
-//     for (auto* member : {&a, &b, &c}) member->start();
+//     for (auto* member : {&a, &b, &c}) member->start().serve();
 //     assert(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
 //
 //     network.partition({"c"});
@@ -41,7 +41,7 @@ class LIFERING_API network {
   /// Returns the options with this network as their `transport`. A member's name keeps its address
   /// when it is attached again. The address is `bind` if that is a specific address, and otherwise
   /// 10.0.0.1:7946, 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
-  /// The first member gets none if it may serve alone, so it owns all keys when start() returns.
+  /// The first member gets none if it may serve alone, so it owns all keys when serve() returns.
   lifering::options attach(lifering::options given);
 
   /// Partitions these members from all others by dropping their traffic. Call it again for further

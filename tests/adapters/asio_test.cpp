@@ -25,6 +25,7 @@ namespace asio = boost::asio;
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/start_serving.hpp"
 
 using namespace std::chrono_literals;
 using lifering::monitor;
@@ -56,7 +57,7 @@ struct slow_cache {
   std::mutex mutex;
   std::vector<lifering::pending_load> loads;
   cluster member{member_options("a")};
-  lifering::cache_node node{member.start(), {.request_timeout = patience}};
+  lifering::cache_node node{start_serving(member), {.request_timeout = patience}};
   lifering::cache values{node,
                          "values",
                          lifering::async_loader{[this](lifering::pending_load load) {
@@ -82,7 +83,8 @@ struct unresponsive_seed {
 TEST_CASE("each operation of a member accepts use_future as its completion token", "[async]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
-  auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
+  auto joined =
+      lifering::async_join(start_serving(second), seeds_of(start_serving(first)), asio::use_future);
   CHECK(joined.get());
   CHECK(lifering::async_await_agreement(second, patience, asio::use_future).get());
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
@@ -97,7 +99,7 @@ TEST_CASE("async_join() returns usage errors and network errors in its result in
           "[async]") {
   cluster member(member_options("a"));
   CHECK(lifering::async_join(member, {}, asio::use_future).get().error() == errc::not_started);
-  member.start();
+  member.start().serve();
   CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error() ==
         errc::invalid_seed);
   const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
@@ -108,7 +110,7 @@ TEST_CASE("async_join() returns usage errors and network errors in its result in
 TEST_CASE("a callback may be move-only, and runs on its associated executor", "[async]") {
   asio::io_context loop;
   cluster member(member_options("a"));
-  member.start();
+  member.start().serve();
   auto move_only = std::make_unique<int>(7);
   bool called = false;
   lifering::async_join(
@@ -128,7 +130,7 @@ TEST_CASE(
     "[async]") {
   asio::io_context loop;
   cluster member(member_options("a"));
-  const monitor watch(member.start());
+  const monitor watch(start_serving(member));
   bool called = false;
   asio::post(loop, [&] {
     lifering::async_call<bool>([&](auto&& done) { return watch.wait_for(1, 1h, std::move(done)); },
@@ -145,7 +147,7 @@ TEST_CASE("a call that is pending when the cluster is destroyed completes as can
   std::error_code result;
   {
     cluster member(member_options("a"));
-    lifering::async_join(member.start(), seed.text(), patience,
+    lifering::async_join(start_serving(member), seed.text(), patience,
                          asio::bind_executor(loop, [&](const lifering::result<>& joined) {
                            result = joined.error();
                          }));
@@ -181,7 +183,7 @@ TEST_CASE(
 
 TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
   cluster member(member_options("a"));
-  member.start();
+  member.start().serve();
   const auto resource = std::make_shared<int>();
   {
     asio::io_context loop;
@@ -197,7 +199,7 @@ TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
 
 TEST_CASE("an io_context may be destroyed while calls are completing", "[async]") {
   cluster member(member_options("a"));
-  member.start();
+  member.start().serve();
   const auto resource = std::make_shared<int>();
   for (int round = 0; round < 200; ++round) {
     asio::io_context loop;
@@ -220,7 +222,7 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
 TEST_CASE("async_lock() waits until the key is free, the timeout passes or the map is destroyed",
           "[async]") {
   cluster member(member_options("a"));
-  std::optional<lifering::state_map<int>> map(member.start());
+  std::optional<lifering::state_map<int>> map(start_serving(member));
   auto held = lifering::async_lock(*map, "key", asio::use_future).get().or_throw();
   CHECK(lifering::async_lock(*map, "key", 1ms, asio::use_future).get().error() == errc::timed_out);
 
@@ -240,7 +242,7 @@ TEST_CASE("async_lock() waits until the key is free, the timeout passes or the m
 
 TEST_CASE("a key is unlocked if the io_context of its waiting requests is destroyed", "[async]") {
   cluster member(member_options("a"));
-  lifering::state_map<int> map(member.start());
+  lifering::state_map<int> map(start_serving(member));
   for (int round = 0; round < 200; ++round) {
     auto held = map.lock("key", 0ms);
     REQUIRE(held);
@@ -256,7 +258,7 @@ TEST_CASE("a key is unlocked if the io_context of its waiting requests is destro
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
 TEST_CASE("a cancellation signal cancels async_lock()", "[async]") {
   cluster member(member_options("a"));
-  lifering::state_map<int> map(member.start());
+  lifering::state_map<int> map(start_serving(member));
   const auto held = map.lock("key");
   asio::io_context loop;
   asio::cancellation_signal signal;
@@ -296,7 +298,7 @@ TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]")
   unresponsive_seed seed;
   asio::io_context loop;
   cluster member(member_options("a"));
-  member.start();
+  member.start().serve();
   asio::cancellation_signal signal;
   std::error_code result;
   lifering::async_join(
@@ -317,7 +319,7 @@ TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]")
 #if defined(ASIO_HAS_CO_AWAIT) || defined(BOOST_ASIO_HAS_CO_AWAIT)
 TEST_CASE("coroutines on several threads hold a key's lock across co_await", "[async]") {
   cluster member(member_options("a"));
-  lifering::state_map<int> map(member.start());
+  lifering::state_map<int> map(start_serving(member));
   int row = 0;
   asio::thread_pool pool(3);
   const auto increment = [&]() -> asio::awaitable<void> {
@@ -339,8 +341,8 @@ TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
   asio::io_context context;
   cluster first(member_options("a"));
   cluster second(member_options("b"));
-  first.start();
-  second.start();
+  first.start().serve();
+  second.start().serve();
   std::size_t acknowledged = 0;
   asio::co_spawn(
       context,

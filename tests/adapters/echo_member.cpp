@@ -92,7 +92,6 @@ int main(int argc, char** argv) {
                                     .bind = arguments.at(2),
                                     .seeds = {arguments.begin() + 4, arguments.end()},
                                     .service = grpc_address,
-                                    .phase = lifering::member_phase::joining,
                                     .level = lifering::log_level::warning});
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();

@@ -95,7 +95,6 @@ class service final : public echo::Echo::Service {
 
 int main(int argc, char** argv) {
   lifering::options options = lifering::options_from_environment();
-  options.phase = lifering::member_phase::joining;
   static lifering::cluster cluster(options);
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();

@@ -17,6 +17,7 @@
 #include "support/eventually.hpp"
 #include "support/own_host.hpp"
 #include "support/scratch.hpp"
+#include "support/start_serving.hpp"
 
 namespace {
 
@@ -28,8 +29,8 @@ using std::chrono::milliseconds;
 /// until recover().
 struct stalled_service {
   stalled_service() {
-    a.start();
-    b.start().join().or_throw();
+    a.start().serve();
+    lifering_test::start_serving(b).join().or_throw();
     b.await_agreement(1min).or_throw();
     events = handler({"GET", "/events"});
     events.more(0ms);
@@ -47,7 +48,7 @@ struct stalled_service {
     recovery.set_value();
     network.heal();
     store->start();
-    late.start();
+    late.start().serve();
   }
 
   options options_of(const std::string& name) {
@@ -147,7 +148,7 @@ TEST_CASE("the event stream waits for the next event with an unlimited timeout")
   const control::response events = handler({"GET", "/events"});
   auto next = std::async(std::launch::async, events.more, milliseconds::max());
   CHECK(next.wait_for(100ms) == std::future_status::timeout);
-  member.start();
+  member.start().serve();
   CHECK_FALSE(next.get().empty());
 }
 

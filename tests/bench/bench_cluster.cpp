@@ -199,7 +199,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     one.cluster = threads_.make_member(options);
     one.cluster->on_event(
         [events = one.events.get()](const lifering::event& e) { events->note(e); });
-    one.cluster->start();
+    one.cluster->start().serve();
   }
 }
 

@@ -77,9 +77,9 @@ int main(int argc, char** argv) {
                             .cluster = "bench",
                             .bind = address(argument(1)),
                             .level = lifering::log_level::error};
-  if (argc == 6) options.phase = lifering::member_phase::joining;
   lifering::cluster cluster(options);
   cluster.start();
+  if (argc != 6) cluster.serve();
   lifering::cache_node caches(
       cluster, {.memory = argument(3) << 20, .replicas = static_cast<unsigned>(argument(4))});
   std::atomic<long> load_time = 0;

@@ -94,7 +94,7 @@ struct service {
     made_while_blocking(SIGUSR1, [&] { member.emplace(given); });
     member->on_event([&notes](const event&) { notes.note("listener"); });
     made_while_blocking(SIGHUP, [&] {
-      member->start();
+      member->start().serve();
       node.emplace(*member, cache_node_options{.bind = "127.0.0.1:0"});
       load_balancer.emplace(*member);
     });
@@ -183,7 +183,7 @@ TEST_CASE(
     "threads that call a custom transport have the signal mask of the thread that created them") {
   testing::network network;
   cluster member(network.options("a"));
-  member.start();
+  member.start().serve();
   const cache_node node(member);
   const std::set<std::string> callers{"lifering", "lifering-shards"};
   CHECK(testing::eventually(

@@ -102,7 +102,7 @@ result simulation::run() {
 void simulation::begin() {
   for (member_id which = 1; which <= scenario_.member_count; ++which) {
     if (scenario_.joining.contains(which) || scenario_.serving_when_joined.contains(which))
-      cluster_.initial(which).phase = member_phase::joining;
+      cluster_.stay_joining(which);
     if (scenario_.zones > 0) {
       cluster_.initial(which).zone = "zone-" + std::to_string(which % scenario_.zones + 1);
     }

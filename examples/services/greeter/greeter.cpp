@@ -57,7 +57,6 @@ int main(int argc, char** argv) try {
   options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // The members to contact first.
   options.service = "127.0.0.1:800" + number;            // The HTTP address advertised to peers.
   options.control = "127.0.0.1:900" + number;            // The address of the status page.
-  options.phase = lifering::member_phase::joining;       // Own no keys until serve_when_joined().
 
   // The cluster is static so that the signal handler can access it.
   static lifering::cluster cluster(options);
@@ -78,7 +77,8 @@ int main(int argc, char** argv) try {
     std::this_thread::yield();
 
   // The HTTP port is open, so this member can start owning keys.
-  cluster.serve_when_joined();
+  if (const auto serving = cluster.serve_when_joined(); !serving)
+    std::cerr << "Not serving: " << serving.message() << '\n';
 
   // After a signal, keep serving requests until the peers have taken over this member's keys.
   const auto outcome = cluster.wait_for_termination();

@@ -56,12 +56,11 @@ int main(int argc, char** argv) try {
   const std::string grpc_address = ip + ":50051";
 
   static lifering::cluster cluster({
-      .name = name,                              // Unique, and stable across restarts.
-      .cluster = "greeters",                     // The same on all members.
-      .bind = ip + ":7946",                      // The gossip address, for UDP and TCP.
-      .seeds = seeds,                            // The gossip addresses of some members.
-      .service = grpc_address,                   // Where the other members forward calls.
-      .phase = lifering::member_phase::joining,  // Own no keys until router.serve().
+      .name = name,             // Unique, and stable across restarts.
+      .cluster = "greeters",    // The same on all members.
+      .bind = ip + ":7946",     // The gossip address, for UDP and TCP.
+      .seeds = seeds,           // The gossip addresses of some members.
+      .service = grpc_address,  // Where the other members forward calls.
   });
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });

@@ -307,7 +307,7 @@ boost::asio::io_context main_loop;
 /// because a backend must stay in the routers' member lists until its sessions have ended.
 void serve_until_signal(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
-  cluster.serve_when_joined();
+  warn_if_failed(cluster.serve_when_joined());
   warn_if_failed(cluster.await_agreement(agreement_timeout));
   if (cluster.readiness()) std::cout << "ready" << std::endl;
   main_loop.run();
@@ -332,7 +332,8 @@ int run_router(settings config) {
   config.member.weight = *lifering::weight::from_thousandths(0);  // An observer owns no keys.
   lifering::cluster cluster(config.member);
   cluster.start();
-  cluster.serve_when_joined();  // Join before opening the port: routing needs the ring.
+  // Join before opening the port, because routing needs the ring.
+  warn_if_failed(cluster.serve_when_joined());
   {
     router routes(cluster, config);
     const web::server server = serve_http(config.http, routes);

@@ -65,6 +65,11 @@ member_condition extension::condition() const {
   return cluster_detail::condition_of(cluster_driver::of(*cluster_));
 }
 
+void extension::stay_joining() const {
+  cluster_driver& driver = cluster_driver::of(*cluster_);
+  static_cast<void>(make_request(driver, &cluster_driver::set_phase, member_phase::joining).wait());
+}
+
 bool extension::warming_up() const noexcept {
   const cluster_driver& driver = cluster_driver::of(*cluster_);
   return !driver.is_forked_child() && driver.state().lifecycle.is_warming_up;

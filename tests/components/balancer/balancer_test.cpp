@@ -16,6 +16,7 @@
 #include "balancer/machine.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
+#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace balancer_test {
@@ -39,8 +40,8 @@ std::optional<double> value_of(cluster& member, const std::string& name,
 
 struct two_members {
   two_members() {
-    a.start();
-    b.start();
+    a.start().serve();
+    b.start().serve();
     REQUIRE(testing::eventually([&] { return a.ring().size() + b.ring().size() == 4; }, 120s));
   }
   options options_of(const std::string& name) {
@@ -110,7 +111,7 @@ TEST_CASE(
   const bool warms_up = GENERATE(false, true);
   if (warms_up) given.warm_up = 24h;
   cluster member(given);
-  balancer load_balancer(member.start(), {.interval = 20ms});
+  balancer load_balancer(lifering_test::start_serving(member), {.interval = 20ms});
   const auto replies_with = [&](auto is_expected) {
     return testing::eventually([&] {
       load_balancer.count("acme", 1000);  // eventually() repeats this every few milliseconds.
@@ -181,11 +182,11 @@ TEST_CASE("a new member's balancer learns of an operator's pause before its firs
           "[balancer]") {
   testing::network network;
   cluster old(with_few_segments(network.options("old")));
-  const balancer old_balancer(old.start(), {.interval = 10min});
+  const balancer old_balancer(lifering_test::start_serving(old), {.interval = 10min});
   messenger(old).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
   cluster next(with_few_segments(network.options("new")));
   const balancer new_balancer(next, {.interval = 10min});
-  next.start();
+  next.start().serve();
   CHECK(testing::eventually([&] { return value_of(next, "balancer_paused") == 1.0; }, 120s));
 }
 
@@ -195,7 +196,7 @@ TEST_CASE("the metrics show the ten hottest tenants, even if the member is stopp
   cluster member(with_few_segments(network.options("a")));
   balancer load_balancer(member, {.interval = 10ms});
   if (GENERATE(false, true)) {
-    member.start();
+    member.start().serve();
     member.stop();
   }
   CHECK(testing::eventually([&] {

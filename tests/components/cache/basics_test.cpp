@@ -13,7 +13,7 @@ TEST_CASE(
   testing::network network;
   cluster member(network.options("a"));
   CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
-  member.start();
+  member.start().serve();
   member.stop();
   cache_node node(member);
   const auto load = [](const std::string& key) { return loaded(key, key == "key" ? 1h : 0h); };

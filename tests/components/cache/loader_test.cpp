@@ -18,6 +18,7 @@
 #include "support/all_joined.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
+#include "support/start_serving.hpp"
 
 namespace lifering_test {
 namespace {
@@ -75,7 +76,7 @@ class frozen_node {
 struct caching_member {
   caching_member(const lifering::options& options, const lifering::cache_node_options& settings)
       : member(options) {
-    member.start();
+    member.start().serve();
     node.emplace(member, settings);
   }
 
@@ -374,7 +375,7 @@ TEST_CASE(
   lifering::cluster outdated(options);
   options = world.network.options("odd");
   options.placement.segment_bits = 6;
-  options.seeds = {outdated.start().self().address.to_string()};
+  options.seeds = {lifering_test::start_serving(outdated).self().address.to_string()};
   caching_member odd(options, settings);
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
   const auto mentions_the_setting = Catch::Matchers::ContainsSubstring(

@@ -54,7 +54,6 @@ TEST_CASE("environment variables override their options, and the other options k
   CHECK_FALSE(read.serve_alone);
   CHECK(read.control_token == "the-given-control-token");
   CHECK(read.control_read_token == "the-given-read-token");
-  CHECK(read.phase == lifering::member_phase::joining);
   CHECK(read_with({}, defaults).seeds == defaults.seeds);
   CHECK(read_with({}, defaults).allow == defaults.allow);
   CHECK(read_with({{"CONTROL", "127.0.0.1:7947"}}).control.text() == "127.0.0.1:7947");

@@ -27,7 +27,7 @@ struct managed_member {
       : scratch(std::string(64, key_digit)), member((options.keys = keys, options)) {
     keys->add_file(file).or_throw();
     keys->set_mode(lifering::encryption_mode::require);
-    member.start();
+    member.start().serve();
   }
 
   std::string status() { return (*routes)({"GET", "/status"}).body; }

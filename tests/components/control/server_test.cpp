@@ -16,6 +16,7 @@
 #include "support/freezer.hpp"
 #include "support/log_recorder.hpp"
 #include "support/sanitized.hpp"
+#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace {
@@ -84,7 +85,7 @@ void start_with_usual_limits(lifering::cluster& member, rlim_t limit = 1024) {
   ::getrlimit(RLIMIT_NOFILE, &files);
   files.rlim_cur = limit;
   ::setrlimit(RLIMIT_NOFILE, &files);
-  member.start();
+  member.start().serve();
   files.rlim_cur = files.rlim_max;
   ::setrlimit(RLIMIT_NOFILE, &files);
 }
@@ -98,7 +99,7 @@ int status_for(const std::string& bytes) {
 
 TEST_CASE("100 concurrent clients each get their own response") {
   lifering::cluster member(controlled());
-  member.start();
+  member.start().serve();
   std::list<http_client> clients;
   for (int i = 0; i < 100; ++i)
     clients.emplace_back(http("GET /owner?key=%00%ff" + std::to_string(i)));
@@ -108,7 +109,7 @@ TEST_CASE("100 concurrent clients each get their own response") {
 
 TEST_CASE("one connection serves every kind of request, one after the other") {
   lifering::cluster member(controlled());
-  member.start();
+  member.start().serve();
   http_client client("");
   const std::pair<const char*, const char*> rows[] = {
       {"GET /metrics", "Content-Type: text/plain"},
@@ -129,7 +130,7 @@ TEST_CASE("one connection serves every kind of request, one after the other") {
 
 TEST_CASE("the server rejects requests while 160 are in progress") {
   lifering::cluster member(controlled());
-  const freezer frozen(member.start());
+  const freezer frozen(start_serving(member));
   std::list<http_client> waiting;
   REQUIRE(eventually([&] {
     for (int i = 0; i < 20; ++i)
@@ -141,7 +142,7 @@ TEST_CASE("the server rejects requests while 160 are in progress") {
 
 TEST_CASE("a POST is accepted even when the limit for read requests is reached") {
   lifering::cluster member(controlled());
-  const freezer frozen(member.start());
+  const freezer frozen(start_serving(member));
   std::list<http_client> waiting;
   REQUIRE(eventually([&] {
     for (int i = 0; i < 20; ++i)
@@ -226,7 +227,7 @@ TEST_CASE("clients that don't read their ring tables are disconnected", "[long]"
 TEST_CASE(
     "a loopback control address rejects cross-site and proxied requests to protected endpoints") {
   lifering::cluster member(controlled());
-  member.start();
+  member.start().serve();
   const std::string local = "Host: localhost:80\r\n";
   const std::string proxied = local + "X-Forwarded-For: 192.0.2.1";
   const std::pair<std::string, int> rows[] = {
@@ -263,7 +264,7 @@ TEST_CASE(
   options.level = lifering::log_level::warning;
   options.log = log.sink();
   lifering::cluster member(options);
-  member.start();
+  member.start().serve();
   const std::string with = "Host: example.com\r\nAuthorization: ";
   const std::pair<std::string, int> rows[] = {
       {http("GET /members"), 401},
@@ -315,7 +316,7 @@ TEST_CASE("a flood of wrong bearer tokens locks out neither operators nor readin
 
 TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
   lifering::cluster member(controlled());
-  member.start();
+  member.start().serve();
   const auto is_ready = [&] { return status_for(http("GET /ready")) == 200; };
   REQUIRE(eventually(is_ready));
   std::optional<freezer> frozen(member);
@@ -338,7 +339,7 @@ TEST_CASE(
   const auto readiness = [&] { return handle({"GET", "/ready"}); };
   CHECK(readiness().status == 503);
   CHECK(handle({"GET", "/ring"}).status == 200);
-  member.start();
+  member.start().serve();
   CHECK_THAT(readiness().body, ContainsSubstring("joining"));
   CHECK(handle({"POST", "/uncordon"}).status == 503);
   member.join({}).or_throw();
@@ -380,7 +381,7 @@ TEST_CASE(
   options.bootstrap_expect = 3;
   lifering::cluster member(options);
   const control::handler handle(member);
-  member.start();
+  member.start().serve();
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "a"}}}).body.find("1 of the 3 members") !=
            std::string::npos;
@@ -428,7 +429,7 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
     may_return.wait();
     metrics.push_back({"slow", "Slow.", {}, false, 7});
   });
-  lifering::extension(member.start()).attach(slow);
+  lifering::extension(start_serving(member)).attach(slow);
   std::list<http_client> scrapers;
   for (int i = 0; i < 200; ++i)
     scrapers.emplace_back(http("GET /metrics"));
@@ -443,7 +444,7 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
 
 TEST_CASE("destroying a member responds to pending requests with 503, and ends its event streams") {
   std::optional<lifering::cluster> member(controlled());
-  member->start();
+  member->start().serve();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
   const control::listening_socket unresponsive(control_host + ":17948");
@@ -464,7 +465,7 @@ TEST_CASE("a member fails to start if its control address is in use, invalid or 
   };
   for (const auto& address : {directory / "a.sock", tcp_address}) {
     lifering::cluster holder(controlled(address));
-    holder.start();
+    holder.start().serve();
     CHECK(error_for(address) == lifering::errc::address_in_use);
     CHECK(run_cli_at(address, {"owner", "key"}).out == "a\n");
     if (address == tcp_address) continue;

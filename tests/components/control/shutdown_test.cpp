@@ -59,7 +59,7 @@ TEST_CASE("a member can be destroyed at any moment of any request", "[long]") {
                               .control = host + ':' + std::to_string(port),
                               .control_token = token,
                               .level = lifering::log_level::off});
-    member.start();
+    member.start().serve();
     REQUIRE(eventually([&] { return send_once(host, request("GET /members"), patiently); }));
     for (int i = 0; i < 4; ++i) {
       clients.emplace_back([&](const std::stop_token& stop) {

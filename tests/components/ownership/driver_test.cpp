@@ -12,6 +12,7 @@
 #include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::holders::driver {
@@ -447,7 +448,7 @@ TEST_CASE(
   options.name = "b";
   options.placement = here.placement;
   lifering::cluster duplicate(options);
-  lifering::ownership waiting(duplicate.start(), here.store, {}, {.lease = 500ms});
+  lifering::ownership waiting(start_serving(duplicate), here.store, {}, {.lease = 500ms});
   // This takes several lease durations, after which its peers would report it as unreachable.
   REQUIRE(eventually([&] { return waiting.status().store_requests > 40; }, long_timeout));
   CHECK(waiting.status().shards == 0);

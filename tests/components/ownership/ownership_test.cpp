@@ -96,10 +96,10 @@ TEST_CASE("the last surviving member is ready while it has a lease, even if serv
   auto options = here.network.options("a");
   options.serve_alone = false;
   lifering::cluster survivor(options);
-  survivor.start();
+  survivor.start().serve();
   lifering::ownership keys(survivor, here.store, {}, {.lease = 500ms});
   lifering::cluster other(here.network.options("b"));
-  other.start();
+  other.start().serve();
   REQUIRE(eventually([&] { return survivor.members().size() == 2; }, long_timeout));
   REQUIRE(
       eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, long_timeout));

@@ -49,7 +49,7 @@ std::string hold(const std::string& address) {
   std::uint64_t last_token = 0;
   for (const char* name : {"a", "b"}) {
     lifering::cluster member(network.options(name));
-    member.start();
+    member.start().serve();
     lifering::ownership keys(member, lifering_test::named_store(address), {}, {.lease = 2s});
     const std::uint64_t token = keys.enter("key", 120s).or_throw().guard->fencing_token();
     if (token <= std::exchange(last_token, token)) return "the fencing token did not increase";
@@ -78,11 +78,11 @@ std::string share(const std::string& address) {
     return options;
   };
   lifering::cluster a(options_of("a"));
-  a.start();
+  a.start().serve();
   lifering::ownership at_a(a, lifering_test::named_store(address), {}, {.lease = 2s});
   await_abbreviated(1);
   lifering::cluster b(options_of("b"));
-  b.start();
+  b.start().serve();
   lifering::ownership at_b(b, lifering_test::named_store(address), {}, {.lease = 2s});
   await_abbreviated(2);
   const auto holds = [](lifering::ownership& keys, char key) {
@@ -99,7 +99,7 @@ std::string share(const std::string& address) {
 
 struct lasting_member {
   explicit lasting_member(const std::string& address) {
-    member.start();
+    member.start().serve();
     keys.emplace(member, lifering_test::named_store(address), lifering::ownership_handlers{},
                  lifering::ownership_options{.lease = 2s});
   }

@@ -58,7 +58,7 @@ struct test_member {
           options.level = lifering::log_level::info;
           return options;
         }()) {
-    member.start();
+    member.start().serve();
     keys.emplace(member, in.store_of_next, std::move(handlers), settings);
   }
 

@@ -14,7 +14,7 @@ TEST_CASE("a partition takes a member out of the ring, and healing brings it bac
   testing::network network;
   cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
   for (auto* member : {&a, &b, &c})
-    member->start();
+    member->start().serve();
   REQUIRE(testing::eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
 
   network.partition({"c"});
@@ -30,8 +30,8 @@ TEST_CASE("lose_packets() drops datagrams, but doesn't affect streams", "[testin
   cluster a(network.attach(never_failing_options("a")));
   cluster b(network.attach(never_failing_options("b")));
   messenger(a).on_message([&](const lifering::message& got) { received.push_back(got.payload); });
-  a.start();
-  b.start();
+  a.start().serve();
+  b.start().serve();
   REQUIRE(b.join());
   REQUIRE(monitor(a).wait_for(2, patience));
   network.lose_packets(1);
@@ -46,13 +46,13 @@ TEST_CASE("a member keeps its address across a restart, and may outlive the netw
   std::optional<testing::network> network(std::in_place);
   cluster a(network->options("a"));
   std::optional<cluster> b(std::in_place, network->options("b"));
-  a.start();
-  b->start();
+  a.start().serve();
+  b->start().serve();
   const auto address = b->self().address;
   CHECK(address.to_string() == "10.0.0.2:7946");
   b.emplace(network->options("b"));
   network.reset();
-  b->start();
+  b->start().serve();
   CHECK(b->self().address == address);
   CHECK(monitor(*b).wait_for(2, patience));
 }
@@ -61,8 +61,8 @@ TEST_CASE("an address that one member has chosen is not given to another", "[tes
   testing::network network;
   cluster a(network.attach({.name = "a", .cluster = "test", .bind = "10.0.0.2:7946"}));
   cluster b(network.options("b"));
-  a.start();
-  b.start();
+  a.start().serve();
+  b.start().serve();
   CHECK(a.self().address.to_string() == "10.0.0.2:7946");
   CHECK(b.self().address.to_string() == "10.0.0.1:7946");
 }

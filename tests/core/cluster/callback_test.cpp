@@ -78,7 +78,7 @@ TEST_CASE(
     "callable",
     "[callback]") {
   cluster member(member_options("a"));
-  const monitor watch(member.start());
+  const monitor watch(start_serving(member));
   plain_calls = 0;
   const std::function<void(bool)> constant = plain_function;
   watch.wait_for(1, 1h, plain_function);
@@ -91,7 +91,7 @@ TEST_CASE(
 
 TEST_CASE("a long chain of calls that complete inline doesn't overflow the stack", "[callback]") {
   auto member = std::make_unique<cluster>(member_options("a"));
-  chain calls{member->start(), 100'000};
+  chain calls{start_serving(*member), 100'000};
   auto ended = calls.ended.get_future();
   calls.next();
   ended.get();
@@ -102,7 +102,7 @@ TEST_CASE(
     "the cluster's destructor waits for a whole chain of calls that a pending callback starts",
     "[callback]") {
   std::optional<cluster> member(member_options("a"));
-  chain calls{member->start(), 1000};
+  chain calls{start_serving(*member), 1000};
   auto ended = calls.ended.get_future();
   monitor(*member).wait_for(2, 1h, [&](bool) { calls.next(); });
   member.reset();
@@ -118,12 +118,12 @@ TEST_CASE("a completion callback runs even while an event listener is blocked", 
       stuck.count_down();
     release.wait();
   });
-  first.start();
+  first.start().serve();
   stuck.wait();
   std::future<bool> has_two;
   monitor(first).wait_for(2, 1h, into(has_two));
   cluster second(member_options("b"));
-  second.start().join(seeds_of(first)).or_throw();
+  start_serving(second).join(seeds_of(first)).or_throw();
   CHECK(has_two.wait_for(patience) == std::future_status::ready);
   release.count_down();
   CHECK(has_two.get());
@@ -141,7 +141,7 @@ TEST_CASE(
   lifering::pending_call call;
   {
     cluster member(member_options("a"));
-    const monitor watch(member.start());
+    const monitor watch(start_serving(member));
     CHECK_FALSE(watch.wait_for(2, 1ms));
     call = watch.wait_for(2, 1h, count);
     if (GENERATE(false, true)) {
@@ -157,12 +157,12 @@ TEST_CASE(
 
 TEST_CASE("after a join is canceled, the member can join through another seed", "[callback]") {
   cluster unresponsive(member_options("unresponsive")), seed(member_options("seed"));
-  const freezer frozen(unresponsive.start());
+  const freezer frozen(start_serving(unresponsive));
   cluster member(member_options("a"));
   std::future<lifering::result<>> joined;
-  member.start().join(seeds_of(unresponsive), 10min, into(joined)).cancel();
+  start_serving(member).join(seeds_of(unresponsive), 10min, into(joined)).cancel();
   CHECK(joined.get().error() == errc::canceled);
-  CHECK(member.join(seeds_of(seed.start())));
+  CHECK(member.join(seeds_of(start_serving(seed))));
 }
 
 TEST_CASE("a caller's mistake throws an exception, and the callback is not called", "[callback]") {
@@ -179,7 +179,7 @@ TEST_CASE("a caller's mistake throws an exception, and the callback is not calle
 TEST_CASE("a blocking call on the protocol's thread throws would_deadlock", "[callback]") {
   std::promise<std::error_code> thrown;
   cluster member(member_options("a"));
-  lifering::cluster_detail::post_to_protocol_thread(member.start(), [&] {
+  lifering::cluster_detail::post_to_protocol_thread(start_serving(member), [&] {
     thrown.set_value(thrown_by([&] { return member.await_agreement(); }));
   });
   CHECK(thrown.get_future().get() == errc::would_deadlock);
@@ -189,7 +189,7 @@ TEST_CASE("the operations that change a member or its pins also work with a call
           "[callback]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
-  second.start().join(seeds_of(first.start())).or_throw();
+  start_serving(second).join(seeds_of(start_serving(first))).or_throw();
   const lifering::routing pins(second);
   std::future<lifering::result<>> done;
   pins.pin("key", "a", patience, into(done));
@@ -246,10 +246,10 @@ struct caller {
     if (where == call_site::in_message) {
       messenger(*member).on_message([once](const lifering::message&) { once(); });
     }
-    member->start();
+    member->start().serve();
     if (where == call_site::in_completion) call_later(*member, once);
     if (where == call_site::in_message) {
-      peer.start().join(seeds_of(*member)).or_throw();
+      start_serving(peer).join(seeds_of(*member)).or_throw();
       messenger(peer).send("a", "now").or_throw();
     }
   }
@@ -298,7 +298,7 @@ TEST_CASE(
     entered.set_value();
     waited = stopped.get_future().wait_for(patience);
   });
-  member.start();
+  member.start().serve();
   entered.get_future().wait();
   call_later(member, [&] {
     member.stop();
@@ -318,7 +318,7 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
       member.reset();
       gone.set_value();
     });
-    member->start();
+    member->start().serve();
     REQUIRE(gone.get_future().wait_for(patience) == std::future_status::ready);
   }
 }
@@ -329,7 +329,7 @@ TEST_CASE("a callback that throws on the library's thread is counted and logged"
   options.log = log.sink();
   cluster member(options);
   monitor(member).set_log_level(lifering::log_level::error);
-  call_later(member.start(), [] { throw std::runtime_error("here"); });
+  call_later(start_serving(member), [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
   CHECK(
       eventually([&] { return log.contains("An application callback threw an exception: here"); }));
@@ -347,7 +347,7 @@ TEST_CASE("the destructor waits for a running listener, and no listener runs aft
       std::this_thread::sleep_for(50ms);
       if (destroyed) too_late = true;
     });
-    member.start();
+    member.start().serve();
     REQUIRE(eventually([&] { return inside.load(); }));
   }
   destroyed = true;

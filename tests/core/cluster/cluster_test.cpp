@@ -17,7 +17,7 @@ TEST_CASE("a member without peers owns every key", "[cluster]") {
   CHECK_FALSE(alone.owner("key").has_value());
   CHECK_THROWS_AS(alone.owner("key")->name, std::bad_optional_access);
   CHECK_THROWS_AS(*alone.owner("key"), std::bad_optional_access);
-  alone.start();
+  alone.start().serve();
   CHECK(alone.members().size() == 1);
   CHECK(alone.owns("key"));
   REQUIRE(alone.owner("key").has_value());
@@ -31,12 +31,12 @@ TEST_CASE("a member without peers owns every key", "[cluster]") {
 
 TEST_CASE("two members agree on each key's owner immediately after the join", "[cluster]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   auto options = member_options("b");
   options.service = "10.1.2.3:80";
   options.zone = "east";
   cluster second(options);
-  second.start();
+  second.start().serve();
   CHECK(second.join(seeds_of(first)));
   CHECK(second.members().size() == 2);
   REQUIRE(monitor(first).wait_for(2, patience));
@@ -70,7 +70,7 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
   CHECK(thrown_by([&] { monitor(member).set_health(true); }) == errc::not_started);
   CHECK(thrown_by([&] { return monitor(member).wait_for(1, 0ms); }) == errc::not_started);
 
-  member.start();
+  member.start().serve();
   CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
   CHECK(thrown_by([&] { return member.join({"not a seed"}); }) == errc::invalid_seed);
   CHECK(thrown_by([&] { member.update({.weight = 2, .service = std::string(256, 's')}); }) ==
@@ -100,7 +100,7 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
 
 TEST_CASE("start() reports the address of a port that is in use, and can be retried", "[cluster]") {
   auto first = std::make_unique<cluster>(reserved_port_options("a"));
-  first->start();
+  first->start().serve();
   auto options = member_options("b");
   options.bind = monitor(*first).local_address().to_string();
   cluster second(options);
@@ -115,17 +115,17 @@ TEST_CASE("start() reports the address of a port that is in use, and can be retr
 TEST_CASE("a member with a different cluster id or placement is rejected with the reason",
           "[cluster]") {
   cluster seed(member_options("a"));
-  seed.start();
+  seed.start().serve();
 
   auto options = member_options("b");
   options.cluster = "another";
   cluster foreign(options);
-  CHECK(foreign.start().join(seeds_of(seed), patience).error() == errc::wrong_cluster);
+  CHECK(start_serving(foreign).join(seeds_of(seed), patience).error() == errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
-  const auto rejected = differing.start().join(seeds_of(seed), patience);
+  const auto rejected = start_serving(differing).join(seeds_of(seed), patience);
   CHECK(rejected.error() == errc::wrong_placement);
   CHECK_THAT(rejected.message(), Catch::Matchers::ContainsSubstring(" segments"));
 
@@ -147,11 +147,11 @@ TEST_CASE("a member that leaves is reported as left, and can rejoin only as a ne
   cluster stays(member_options("stays"));
   set_ring_coalescing_time(stays, 0ms);
   seen.attach(stays);
-  stays.start();
+  stays.start().serve();
   for (int cycle = 1; cycle <= 10; ++cycle) {
     CAPTURE(cycle);
     cluster goes(member_options("goes"));
-    REQUIRE(goes.start().join(seeds_of(stays)));
+    REQUIRE(start_serving(goes).join(seeds_of(stays)));
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
     REQUIRE(goes.leave().or_throw().acknowledged == 1);
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
@@ -169,11 +169,11 @@ TEST_CASE(
     "a second process with the same name is rejected, and the error has the first one's address",
     "[cluster]") {
   cluster seed(member_options("seed"));
-  seed.start();
+  seed.start().serve();
   cluster first(member_options("same"));
-  first.start().join(seeds_of(seed)).or_throw();
+  start_serving(first).join(seeds_of(seed)).or_throw();
   cluster second(member_options("same"));
-  second.start();
+  second.start().serve();
   const bool joins_through_first = GENERATE(false, true);
   CAPTURE(joins_through_first);
   const auto joined = second.join(seeds_of(joins_through_first ? first : seed));
@@ -191,12 +191,12 @@ TEST_CASE("a paused process that was replaced by one with the same name waits af
     return options;
   };
   cluster seed(without_push_pull("seed"));
-  seed.start();
+  seed.start().serve();
   freezable_member older(without_push_pull("same"), seed);
   REQUIRE(monitor(seed).wait_for(2, patience));
   older.freeze();
   cluster newer(without_push_pull("same"));
-  newer.start().join(seeds_of(seed)).or_throw();
+  start_serving(newer).join(seeds_of(seed)).or_throw();
   older.thaw();
   REQUIRE(older.events.has(event_kind::failed, "same"));
   CHECK(older.member.ring().find("same") == nullptr);
@@ -243,7 +243,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
   {
     cluster member(options);
     member.on_event([](const lifering::event&) { throw std::runtime_error("on purpose"); });
-    member.start();
+    member.start().serve();
     CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 3; }));
     CHECK(eventually([&] { return lines > 1; }));
   }
@@ -253,7 +253,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
 
 TEST_CASE("a log sink that throws doesn't prevent a member from joining and leaving", "[cluster]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   auto options = member_options("b");
   options.level = lifering::log_level::debug;
   std::atomic<int> lines{0};
@@ -262,7 +262,7 @@ TEST_CASE("a log sink that throws doesn't prevent a member from joining and leav
     throw std::runtime_error("on purpose");
   };
   cluster member(options);
-  member.start();
+  member.start().serve();
   CHECK(member.join(seeds_of(first)));
   CHECK(member.leave().or_throw().acknowledged == 1);
   member.stop();
@@ -276,8 +276,8 @@ TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "
   options.log = [until = unblock.get_future().share()](auto, auto) { until.wait(); };
   cluster blocked(options);
   cluster other(member_options("b"));
-  blocked.start();
-  other.start();
+  blocked.start().serve();
+  other.start().serve();
   for (int i = 0; i < 1000; ++i)
     lifering::extension(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
   CHECK(other.join(seeds_of(blocked)));
@@ -290,7 +290,7 @@ TEST_CASE(
     "the view from owner() stays valid and unchanged after updates and the cluster's destruction",
     "[cluster]") {
   std::optional<cluster> member(std::in_place, member_options("a"));
-  member->start();
+  member->start().serve();
   const lifering::member_view before = member->owner("key");
   member->update({.service = "10.0.0.1:80"});
   lifering::member_view after = member->owner("key");
@@ -312,12 +312,12 @@ TEST_CASE("a call with a timeout of 0 fails only if it would have to wait for a 
           "[cluster]") {
   lifering::testing::network network;
   cluster first(network.attach(never_failing_options("a")));
-  first.start();
+  first.start().serve();
   CHECK(first.await_agreement(0ms));
   CHECK(monitor(first).wait_for(1, 0ms));
   CHECK_FALSE(monitor(first).wait_for(2, 0ms));
   cluster second(network.attach(never_failing_options("b")));
-  second.start();
+  second.start().serve();
   REQUIRE(monitor(first).wait_for(2, patience));
   network.partition({"b"});
   first.drain();

@@ -13,11 +13,11 @@ using lifering::event_kind;
 TEST_CASE("events, the monitor and a metric all report whether a member is alone or has joined",
           "[connectivity]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   event_recorder seen;
   cluster second(member_options("b"));
   seen.attach(second);
-  second.start();
+  second.start().serve();
   CHECK(monitor(second).connectivity() == connectivity::alone);
   CHECK(stat(second, "connectivity", "alone") == 1);
   second.join(seeds_of(first)).or_throw();
@@ -37,7 +37,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   auto options = member_options("a");
   options.serve_alone = false;
   cluster first(options);
-  first.start();
+  first.start().serve();
   first.serve();
   CHECK_FALSE(first.owner("key"));
 
@@ -50,7 +50,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
     cluster second(options);
-    second.start().join(seeds_of(first)).or_throw();
+    start_serving(second).join(seeds_of(first)).or_throw();
     CHECK(second.ring().find("b") != nullptr);
     CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
     second.leave().or_throw();
@@ -70,7 +70,7 @@ TEST_CASE("with bootstrap_expect, no key has an owner until that many members ha
   cluster b(expecting_three("b"));
   cluster c(expecting_three("c"));
   for (cluster* each : {&a, &b, &c})
-    each->start();
+    each->start().serve();
   a.join(seeds_of(a)).or_throw();
   b.join(seeds_of(a)).or_throw();
   CHECK_FALSE(a.owner("key"));
@@ -92,18 +92,18 @@ TEST_CASE(
     "a member that its peer rejects reports the rejection, owns no keys, and uses the peer's ring",
     "[connectivity][long]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   auto options = reserved_port_options("b");
   {
     cluster crashes(options);
-    crashes.start().join(seeds_of(first)).or_throw();
+    start_serving(crashes).join(seeds_of(first)).or_throw();
     REQUIRE(monitor(first).wait_for(2, patience));
     options.bind = seeds_of(crashes).front();
   }
   REQUIRE(eventually([&] { return !find_member(first, "b"); }));
   options.advertise = "127.0.0.1:1";
   cluster second(options);
-  second.start().join(seeds_of(first), ignore_result);
+  start_serving(second).join(seeds_of(first), ignore_result);
   REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::rejected; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
@@ -116,7 +116,7 @@ TEST_CASE("with take_all_when_isolated, an isolated member owns every key",
   options.take_all_when_isolated = true;
   cluster a(options), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&a, &b, &c})
-    each->start();
+    each->start().serve();
   REQUIRE(eventually([&] { return a.ring().size() == 3 && a.await_agreement(patience); }));
   network.partition({"a"});
   CHECK(eventually([&] { return a.ring().size() == 1; }));

@@ -31,7 +31,7 @@ TEST_CASE(
   int calls = 0;
   scripted_component component;
   cluster member(member_options("a"));
-  const extension host(member.start());
+  const extension host(start_serving(member));
   component.when_leaving = [&] {
     ++calls;
     host.detach(component);
@@ -58,7 +58,7 @@ TEST_CASE("a component that hangs while reporting metrics blocks its own detach(
   std::promise<void> entered, released;
   scripted_component slow, other;
   cluster member(member_options("a"));
-  const extension host(member.start());
+  const extension host(start_serving(member));
   slow.when_measured = [&] {
     entered.set_value();
     released.get_future().wait();
@@ -82,7 +82,7 @@ TEST_CASE("pins, claims and dedicated members are exported as metrics, sorted by
   auto options = member_options("a");
   options.pins = {"big"};
   cluster member(options);
-  const extension host(member.start());
+  const extension host(start_serving(member));
   REQUIRE(host.claim({7}, /*claims_only=*/true));
   std::string shown;
   for (const metric& sample : host.component_metrics())
@@ -123,7 +123,7 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
           "[extension]") {
   lifering::component failed, slow;
   cluster member(member_options("a"));
-  const extension host(member.start());
+  const extension host(start_serving(member));
   host.attach(failed, "failed");
   host.attach(slow, "slow");
   host.report(failed,
@@ -152,7 +152,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
   cluster seed(network.attach(never_failing_options("seed")));
-  seed.start();
+  seed.start().serve();
 
   SECTION("the seed is unresponsive") {
     options.seeds = seeds_of(seed);
@@ -160,7 +160,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
     network.partition({"seed"});
     cluster member(options);
     CHECK_FALSE(extension(member).may_bootstrap());
-    member.start();
+    member.start().serve();
     member.update({.metadata = "the protocol's thread has run"});
     CHECK_FALSE(extension(member).may_bootstrap());
     member.stop();
@@ -169,7 +169,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
   SECTION("the seed responds") {
     options.seeds = seeds_of(seed);
     cluster member(options);
-    member.start();
+    member.start().serve();
     REQUIRE(eventually([&] { return extension(member).may_bootstrap(); }));
     CHECK(member.members().size() == 2);
     member.stop();
@@ -179,7 +179,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
     options.bootstrap_expect = 2;
     seed.stop();
     cluster member(options);
-    member.start().join().or_throw();
+    start_serving(member).join().or_throw();
     CHECK_FALSE(extension(member).may_bootstrap());
   }
 }

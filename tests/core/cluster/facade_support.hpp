@@ -23,6 +23,7 @@
 #include "support/freezer.hpp"
 #include "support/own_host.hpp"
 #include "support/sanitized.hpp"
+#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test {
@@ -91,7 +92,7 @@ inline std::optional<lifering::member> find_member(const lifering::cluster& in,
 
 /// The code and the message that start() throws, or nothing if it succeeds.
 inline std::optional<lifering::problem> start_problem(lifering::cluster& member) try {
-  member.start();
+  member.start().serve();
   return std::nullopt;
 } catch (const std::system_error& error) {
   return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
@@ -159,7 +160,7 @@ struct pair_of_members {
   explicit pair_of_members(lifering::options of_second = member_options("b"),
                            lifering::options of_first = member_options("a"))
       : first(std::move(of_first)), second(std::move(of_second)) {
-    second.start().join(seeds_of(first.start())).or_throw();
+    start_serving(second).join(seeds_of(start_serving(first))).or_throw();
     if (!monitor(first).wait_for(2, patience))
       throw std::runtime_error("the seed did not see the join");
   }
@@ -172,7 +173,7 @@ struct freezable_member {
   freezable_member(lifering::options options, const lifering::cluster& seed)
       : member(std::move(options)) {
     events.attach(member);
-    member.start().join(seeds_of(seed)).or_throw();
+    start_serving(member).join(seeds_of(seed)).or_throw();
   }
 
   void freeze() { frozen.emplace(member); }

@@ -40,11 +40,11 @@ TEST_CASE("a weight can be assigned from a number, and an invalid number throws"
 
 TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   auto options = member_options("b");
   options.seeds = seeds_of(first);
   cluster second(options);
-  second.start();
+  second.start().serve();
   SECTION("in the background") {
     CHECK(monitor(second).wait_for(2, patience));
   }
@@ -74,7 +74,7 @@ TEST_CASE("a listener receives only the event type of its parameter, until it is
         [&](lifering::connectivity_event event) { seen.push_back(printed(event.connectivity)); });
     member.on_event([&](const auto&) { seen.emplace_back("removed"); }).remove();
     member.on_event(std::function<void(const lifering::ring_event&)>());
-    member.start();
+    member.start().serve();
     member.update({.metadata = "new"});
     member.stop();
     CHECK(stat(member, "callbacks_thrown") == 0);

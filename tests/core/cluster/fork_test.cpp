@@ -52,8 +52,8 @@ TEST_CASE(
     "[cluster][fork]") {
   auto first = std::make_unique<cluster>(member_options("a"));
   cluster second(member_options("b"));
-  first->start();
-  second.start();
+  first->start().serve();
+  second.start().serve();
   REQUIRE(second.join(seeds_of(*first)));
   REQUIRE(monitor(*first).wait_for(2, patience));
 

@@ -21,9 +21,9 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
   std::promise<void> release;
   first.on_event([released = release.get_future().share()](const auto&) { released.wait(); });
   seen.attach(first);
-  first.start();
+  first.start().serve();
   cluster second(member_options("b"));
-  second.start().join(seeds_of(first)).or_throw();
+  start_serving(second).join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
     second.serve();
     REQUIRE(second.await_agreement(patience));
@@ -48,10 +48,10 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
 
 TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handoff]") {
   cluster late(member_options("late"));
-  late.start();
+  late.start().serve();
   cluster slow(member_options("slow"));
   set_ring_coalescing_time(slow, 10s);  // It delays new rings from its join on.
-  slow.start().join(seeds_of(late)).or_throw();
+  start_serving(slow).join(seeds_of(late)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
   late.drain();
@@ -75,9 +75,9 @@ TEST_CASE("a member with a service address and a peer delays its leave so that c
   if (address == "service") options.service = "10.0.0.1:80";
   if (address == "named service") options.services = {{"http", "10.0.0.1:80"}};
   cluster leaver(options);
-  leaver.start();
+  leaver.start().serve();
   cluster peer(member_options("peer"));
-  if (has_peer) peer.start().join(seeds_of(leaver)).or_throw();
+  if (has_peer) start_serving(peer).join(seeds_of(leaver)).or_throw();
   REQUIRE(monitor(leaver).wait_for(has_peer ? 2 : 1, patience));
 
   std::future<lifering::result<lifering::leave_report>> left;
@@ -99,7 +99,7 @@ TEST_CASE(
   options.service = "10.0.0.1:80";
   cluster leaver(options);
   cluster slow(never_failing_options("slow"));
-  slow.start().join(seeds_of(leaver.start())).or_throw();
+  start_serving(slow).join(seeds_of(start_serving(leaver))).or_throw();
   REQUIRE(monitor(leaver).wait_for(2, patience));
   std::future<lifering::result<lifering::leave_report>> left;
   std::optional<freezer> frozen(slow);
@@ -115,12 +115,12 @@ TEST_CASE(
 TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equal the leaver's",
           "[handoff]") {
   cluster leaver(member_options("leaver"));
-  leaver.start();
+  leaver.start().serve();
   cluster restless(member_options("restless"));
-  restless.start().join(seeds_of(leaver)).or_throw();
+  start_serving(restless).join(seeds_of(leaver)).or_throw();
   cluster slow(member_options("slow"));
   set_ring_coalescing_time(slow, 100ms);
-  slow.start().join(seeds_of(leaver)).or_throw();
+  start_serving(slow).join(seeds_of(leaver)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
   for (unsigned weight = 1000; left.wait_for(1ms) != std::future_status::ready; ++weight)
@@ -132,11 +132,9 @@ TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equ
 TEST_CASE("serve(), update() and drain() return only after the member's own ring has the change",
           "[handoff]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   event_recorder seen;
-  auto options = member_options("b");
-  options.phase = lifering::member_phase::joining;
-  cluster second(options);
+  cluster second(member_options("b"));
   set_ring_coalescing_time(second, 10s);
   seen.attach(second);
   second.start().join(seeds_of(first)).or_throw();
@@ -171,8 +169,8 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
     if (other != nullptr) was_out.set_value(other->ring().find("b") == nullptr);
   };
   cluster first(options);
-  first.start();
-  second.start().join(seeds_of(first)).or_throw();
+  first.start().serve();
+  start_serving(second).join(seeds_of(first)).or_throw();
   drainer = &second;
   second.drain();
   REQUIRE(second.await_agreement(patience));
@@ -186,7 +184,7 @@ TEST_CASE(
     "[handoff]") {
   std::list<cluster> all;
   for (int i = 0; i < 6; ++i) {
-    all.emplace_back(member_options("m" + std::to_string(i))).start();
+    all.emplace_back(member_options("m" + std::to_string(i))).start().serve();
     all.back().join(seeds_of(all.front())).or_throw();
   }
   cluster& last = all.back();
@@ -209,7 +207,7 @@ TEST_CASE(
 TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't confirm the ring",
           "[handoff]") {
   cluster first(never_failing_options("a"));
-  first.start();
+  first.start().serve();
   CHECK(first.await_agreement(patience));
   CHECK_FALSE(monitor(first).agreement().all_agree());
   CHECK_FALSE(monitor(first).agreement().agreed_for);
@@ -243,7 +241,7 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
   auto options = never_failing_options("a");
   options.protocol.probe_interval = 1min;  // A leave doesn't wait for a suspect.
   cluster first(options);
-  first.start();
+  first.start().serve();
   freezable_member second(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
   const bool is_announced = GENERATE(false, true);
@@ -271,7 +269,7 @@ TEST_CASE(
   event_recorder seen;
   cluster first(member_options("a"));
   seen.attach(first);
-  first.start();
+  first.start().serve();
   freezable_member second(member_options("b"), first);
   second.freeze();
   REQUIRE(seen.has(event_kind::failed, "b"));
@@ -290,12 +288,12 @@ TEST_CASE("a peer's restart is reported by an event and by the ring diff, althou
   options.protocol.tolerated_outage = 1s;  // A paused process keeps its name for this long.
   cluster first(options);
   seen.attach(first);
-  first.start();
+  first.start().serve();
   freezable_member old_process(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
   old_process.freeze();
   cluster new_process(member_options("b"));
-  new_process.start().join(seeds_of(first)).or_throw();
+  start_serving(new_process).join(seeds_of(first)).or_throw();
   REQUIRE(seen.has(event_kind::updated, "b"));
   first.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
@@ -311,10 +309,10 @@ TEST_CASE("suspect() probes a member immediately", "[handoff]") {
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster first(options);
-  first.start();
+  first.start().serve();
   options.name = "b";
   cluster second(options);
-  second.start().join(seeds_of(first)).or_throw();
+  start_serving(second).join(seeds_of(first)).or_throw();
   REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(monitor(first).suspect("a").error() == errc::unknown_member);
   const auto before = stat(first, "probes");

@@ -26,7 +26,6 @@ using lifering::result;
 
 lifering::options service_options(std::string name, std::vector<std::string> seeds = {}) {
   auto options = never_failing_options(std::move(name));
-  options.phase = member_phase::joining;
   options.seeds = std::move(seeds);
   return options;
 }
@@ -65,7 +64,7 @@ struct slow_component : lifering::component {
 
 TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]") {
   cluster seed(never_failing_options("seed"));
-  std::optional<freezer> frozen(seed.start());
+  std::optional<freezer> frozen(start_serving(seed));
   cluster member(service_options("a", seeds_of(seed)));
   std::future<result<>> serving;
   member.start().serve_when_joined(into(serving));
@@ -104,7 +103,7 @@ TEST_CASE(
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
-  member.start().serve_when_joined();
+  CHECK(member.start().serve_when_joined());
   CHECK(member.readiness());
 }
 
@@ -114,8 +113,8 @@ TEST_CASE(
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
-  CHECK(member.start().join({own_host() + ":1"}).error() == errc::no_seed_responded);
-  member.serve_when_joined();
+  CHECK(start_serving(member).join({own_host() + ":1"}).error() == errc::no_seed_responded);
+  CHECK(member.serve_when_joined());
   CHECK_FALSE(member.owner("key"));
 }
 
@@ -128,18 +127,18 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecy
   both.second.stop();
   options.name = "c";
   cluster next(options);
-  next.start().serve_when_joined();
+  CHECK(next.start().serve_when_joined());
   CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 
 TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[lifecycle]") {
   cluster seed(member_options("seed"));
-  auto options = service_options("a", seeds_of(seed.start()));
+  auto options = service_options("a", seeds_of(start_serving(seed)));
   options.cluster = "another";
   cluster member(options);
   member.start();
   if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The rejection comes first.
-  member.serve_when_joined();
+  CHECK(member.serve_when_joined().error() == errc::wrong_cluster);
   CHECK(check_end(member, end_cause::rejected).error() == errc::wrong_cluster);
   CHECK_FALSE(member.owns("key"));
 }
@@ -173,7 +172,7 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
 TEST_CASE("a member with seeds owns no keys until it has joined, and none while it is rejected",
           "[lifecycle]") {
   cluster seed(never_failing_options("seed"));
-  CHECK(seed.start().owns("key"));  // It has no seeds.
+  CHECK(start_serving(seed).owns("key"));  // It has no seeds.
   auto options = never_failing_options("new");
   options.seeds = seeds_of(seed);
   const bool is_rejected = GENERATE(true, false);
@@ -183,7 +182,7 @@ TEST_CASE("a member with seeds owns no keys until it has joined, and none while 
   member.on_event([&](const lifering::ring_event& ring) {
     if (ring.members == 1 && ring.after.find("new") != nullptr) has_owned_all_keys = true;
   });
-  CHECK(static_cast<bool>(member.start().join()) != is_rejected);
+  CHECK(static_cast<bool>(start_serving(member).join()) != is_rejected);
   CHECK(eventually([&] { return member.ring().size() == (is_rejected ? 0 : 2); }));
   member.stop();
   CHECK_FALSE(has_owned_all_keys);
@@ -195,8 +194,8 @@ TEST_CASE("a member that has joined keeps running if a seed of another cluster r
   auto options = member_options("stranger");
   options.cluster = "another";
   cluster stranger(options);
-  CHECK(both.second.join(seeds_of(stranger.start())).error() == errc::wrong_cluster);
-  both.second.serve_when_joined();
+  CHECK(both.second.join(seeds_of(start_serving(stranger))).error() == errc::wrong_cluster);
+  CHECK(both.second.serve_when_joined());
   CHECK(both.second.readiness());
 }
 
@@ -205,11 +204,11 @@ TEST_CASE("if begin_leave() is called before start(), no peer learns of the memb
   event_recorder seen;
   cluster seed(member_options("seed"));
   seen.attach(seed);
-  cluster member(service_options("a", seeds_of(seed.start())));
+  cluster member(service_options("a", seeds_of(start_serving(seed))));
   std::future<result<>> ended;
   member.wait_for_termination(into(ended));
   member.begin_leave();
-  member.start().serve_when_joined();
+  CHECK(member.start().serve_when_joined().error() == errc::stopped);
   CHECK(ended.get());
   CHECK(check_end(member, end_cause::left));
   seed.stop();
@@ -245,7 +244,7 @@ TEST_CASE(
       } while (!stop.stop_requested());
       std::raise(SIGUSR1);  // The object has been destroyed.
     });
-    member.load()->start().serve_when_joined();
+    static_cast<void>(member.load()->start().serve_when_joined());
     if (round % 2 == 0) CHECK(member.load()->wait_for_termination());
     member.load()->~cluster();
     storm = {};
@@ -264,7 +263,7 @@ TEST_CASE(
   cluster member(options);
   extension(member).attach(queue, "queue");
   extension(member).report(queue, lifering::component_report{});
-  member.start().begin_leave(400s);
+  start_serving(member).begin_leave(400s);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   member.leave(800s, ignore_result);
   member.update({.metadata = "the protocol's thread has run"});

@@ -41,7 +41,7 @@ class many_members {
       members_.back()->on_event([this](const lifering::event& event) {
         if (const auto* change = std::get_if<lifering::member_event>(&event)) note(change->kind);
       });
-      members_.back()->start();
+      members_.back()->start().serve();
     }
   }
 

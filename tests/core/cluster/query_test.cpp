@@ -10,8 +10,8 @@ namespace {
 
 struct query_pair {
   query_pair() {
-    requester.start();
-    peer.start();
+    requester.start().serve();
+    peer.start().serve();
     requester.join(seeds_of(peer)).or_throw();
   }
 

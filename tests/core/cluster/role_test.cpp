@@ -62,13 +62,13 @@ TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
 TEST_CASE("tombstones() lists failed and left members, and force_leave() turns failed into left",
           "[role]") {
   cluster first(member_options("a"));
-  first.start();
+  first.start().serve();
   CHECK(monitor(first).tombstones().empty());
   {
     cluster crashes(member_options("crashed"));
-    crashes.start().join(seeds_of(first)).or_throw();
+    start_serving(crashes).join(seeds_of(first)).or_throw();
     cluster leaves(member_options("gone"));
-    leaves.start().join(seeds_of(first)).or_throw();
+    start_serving(leaves).join(seeds_of(first)).or_throw();
     leaves.leave().or_throw();
   }
   REQUIRE(eventually([&] { return monitor(first).tombstones().size() == 2; }));

@@ -18,6 +18,7 @@
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
+#include "support/start_serving.hpp"
 
 namespace routing_test {
 namespace {
@@ -38,10 +39,11 @@ struct test_cluster {
     return config;
   }
 
-  cluster& add(options config) {
+  cluster& add(options config, member_phase phase = member_phase::serving) {
     members.push_back(std::make_unique<cluster>(std::move(config)));
     cluster_detail::set_ring_coalescing_time(*members.back(), std::chrono::milliseconds(10));
     members.back()->start();
+    if (phase == member_phase::serving) members.back()->serve();
     for (const auto& each : members)
       REQUIRE(monitor(*each).wait_for(members.size(), long_enough));
     const cluster& added = *members.back();
@@ -49,7 +51,7 @@ struct test_cluster {
       REQUIRE(eventually([&] {
         const auto listed = each->members();
         const auto* found = listed.find(added.name());
-        return found != nullptr && found->phase == monitor(added).settings().phase;
+        return found != nullptr && found->phase == phase;
       }));
     }
     return *members.back();
@@ -194,8 +196,7 @@ TEST_CASE(
   config.pins = {"big"};
   cluster& a = all.add(config);
   config = all.options_of("b");
-  config.phase = member_phase::joining;
-  cluster& b = all.add(config);
+  cluster& b = all.add(config, member_phase::joining);
   REQUIRE(routing(a).pin("big", "b", long_enough));
   CHECK(pinned_members(a, "big") == member_names{"a", "b"});
   b.serve();
@@ -222,7 +223,7 @@ TEST_CASE(
   testing::network network;
   cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&a, &b, &c})
-    each->start();
+    each->start().serve();
   REQUIRE(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
   // These members fail quickly, so on a stalled machine a request may have to be retried.
   REQUIRE(eventually([&] { return !!routing(a).pin("kept", "c"); }));
@@ -315,7 +316,7 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   config.level = log_level::warning;
   {
     cluster first(config);
-    first.start();
+    first.start().serve();
     REQUIRE(routing(first).pin("big", "a", long_enough));
     // The file is complete when the call returns, so a crash now would lose nothing.
     std::filesystem::copy_file(file, file + ".copy");
@@ -345,7 +346,7 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   lifering_test::log_recorder log;
   config.log = log.sink();
   cluster second(all.network.attach(config));
-  second.start();
+  second.start().serve();
   CHECK(second.self().claims.pins.contains("big") == warning.empty());
   CHECK(eventually([&] { return warning.empty() || log.contains(warning); }));
   second.stop();
@@ -419,7 +420,7 @@ TEST_CASE("pin() and dedicate() fail with any placement other than slots", "[rou
   auto options = member_options("a");
   options.placement = lifering::placement_options::classic();
   lifering::cluster member(options);
-  const lifering::routing pins(member.start());
+  const lifering::routing pins(lifering_test::start_serving(member));
   CHECK(pins.pin("key", "a").error() == lifering::errc::invalid_placement);
   CHECK(pins.dedicate("a", true).error() == lifering::errc::invalid_placement);
   CHECK(pins.pins().empty());
@@ -519,9 +520,8 @@ TEST_CASE(
   CHECK(eventually([&] { return extension(slow).warming_up(); }));
 
   config = all.options_of("quick");
-  config.phase = member_phase::joining;
   config.warm_up = std::chrono::milliseconds(100);
-  cluster& quick = all.add(config);
+  cluster& quick = all.add(config, member_phase::joining);
   quick.serve();
   CHECK(eventually([&] {
     const auto ring = slow.ring();

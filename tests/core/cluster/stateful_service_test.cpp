@@ -64,7 +64,7 @@ TEST_CASE("owned_since() changes only for a key that has moved, even while a lis
   std::promise<void> end_of_test;
   a.on_event([ended = end_of_test.get_future().share()](const lifering::event&) { ended.wait(); });
   CHECK_FALSE(a.owned_since("key"));
-  b.start().join(seeds_of(a.start())).or_throw();
+  start_serving(b).join(seeds_of(start_serving(a))).or_throw();
   REQUIRE(eventually([&] { return a.ring().size() == 2 && a.ring(service).size() == 2; }));
   const std::string staying = key_of(a, "a"), moving = key_of(a, "b");
   REQUIRE(eventually([&] { return is_settled(a.owned_since(service, staying)); }));
@@ -85,7 +85,7 @@ TEST_CASE("owned_since() changes only for a key that has moved, even while a lis
 
 TEST_CASE("owned_since() has changed when a paused member hears that it was declared failed") {
   lifering::cluster a(member_options("a"));
-  freezable_member b(with_service("b"), a.start());
+  freezable_member b(with_service("b"), start_serving(a));
   REQUIRE(monitor(a).wait_for(2, patience));
   b.member.await_agreement(patience).or_throw();
   const std::string key = key_of(a, "b");
@@ -102,7 +102,7 @@ TEST_CASE("owned_since() has changed when a paused member hears that it was decl
 TEST_CASE("a ring listener runs when a move has settled, and after a pause that changes no ring") {
   const std::string service = GENERATE("", "api");
   lifering::cluster a(with_service("a"));
-  freezable_member b(with_service("b"), a.start());
+  freezable_member b(with_service("b"), start_serving(a));
   REQUIRE(eventually([&] { return a.ring().size() == 2; }));
   const std::string key = key_of(a, "b");
   b.member.drain();
@@ -119,14 +119,14 @@ TEST_CASE("a ring listener runs when a move has settled, and after a pause that 
 
 TEST_CASE("a process that loses its name has empty rings until it gets the name back") {
   lifering::cluster a(with_service("a"));
-  freezable_member old(with_service("b"), a.start());
+  freezable_member old(with_service("b"), start_serving(a));
   REQUIRE(eventually([&] { return a.ring().size() == 2 && old.member.ring().size() == 2; }));
   const bool is_kept = GENERATE(true, false);
   if (is_kept) old.member.ring("api");
   old.freeze();
   REQUIRE(eventually([&] { return a.ring().size() == 1; }));
   lifering::cluster replacement(with_service("b"));
-  replacement.start().join(seeds_of(a), patience).or_throw();
+  start_serving(replacement).join(seeds_of(a), patience).or_throw();
   old.thaw();
   REQUIRE(eventually([&] {
     return !old.member.owner("key") && !lifering::routing(old.member, "api").owner("key");

@@ -173,13 +173,13 @@ TEST_CASE("all functions of a cluster object may be called concurrently, includi
           "[thread]") {
   cluster first(member_options("a"));
   messenger(first).on_message([](const lifering::message&) {});
-  first.start();
+  first.start().serve();
   std::atomic<int> inside{0};
   std::atomic<bool> overlap{false};
   {
     cluster second(member_options("b"));
     watch(second, inside, overlap);
-    second.start();
+    second.start().serve();
     call_from_many_threads(second, seeds_of(first));
   }
   CHECK(inside == 0);

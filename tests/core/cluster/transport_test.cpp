@@ -168,7 +168,7 @@ TEST_CASE("start() reports why a transport can't be opened, and can be retried",
   auto second = memory_member::options_of(network, 1);
   std::optional<lifering::cluster> one(std::in_place, std::move(first));
   lifering::cluster two(std::move(second));
-  one->start();
+  one->start().serve();
   const auto found = start_problem(two);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);

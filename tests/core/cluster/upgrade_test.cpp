@@ -209,7 +209,7 @@ struct mixed_cluster {
     if (!members.empty()) options.seeds = seeds_of(members.rbegin()->second);
     options.transport = std::make_shared<rewriting_transport>(options.transport, rewrite);
     lifering::cluster& started = members.try_emplace(name, options).first->second;
-    started.start();
+    started.start().serve();
     return started;
   }
 

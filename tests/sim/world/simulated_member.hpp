@@ -53,7 +53,7 @@ class simulated_member {
 
   /// Makes a process, which does nothing before attach(). An `epoch` of 0 lets it choose one.
   void start(lifering::options config, swim::config settings, std::uint64_t epoch,
-             base::rng random);
+             member_phase phase, base::rng random);
   /// Publishes the first ring. With `formed`, the member has these peers without a join.
   void attach(const shared_records& formed = nullptr);
   void stop() noexcept { process_.reset(); }

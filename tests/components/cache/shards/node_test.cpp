@@ -205,7 +205,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
                             .cluster = "shards",
                             .bind = host + ":11400",
                             .level = lifering::log_level::off});
-  member.start();
+  member.start().serve();
   register_store entries;
   const detail::node_driver node(member, entries);
   CHECK(member.self().services["lifering.port.cache"] == host + ":12400");
@@ -296,7 +296,7 @@ TEST_CASE("the allow list accepts the same sources on the gossip port and on the
                             .bind = "[::]:0",
                             .allow = {network},
                             .level = lifering::log_level::off});
-  member.start();
+  member.start().serve();
   register_store entries;
   auto settings = long_timeouts();
   settings.bind = "[::]:0";
