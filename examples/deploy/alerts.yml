@@ -43,7 +43,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The application on {{ $labels.instance }} reports that it is unhealthy, and its keys have moved to other members. Check its logs."
+          summary: "The application on {{ $labels.instance }} reports that it is unhealthy. Check its logs. lifering status shows whether it has released its keys."
 
       # Counts traffic from rejected senders. A single burst does not fire the alert, because it leaves the 2-minute window first.
       - alert: LiferingReceiveErrors

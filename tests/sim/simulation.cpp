@@ -45,6 +45,8 @@ std::string plural_of(kind what) {
       return "broadcasts";
     case kind::drain:
       return "drains";
+    case kind::health:
+      return "health_reports";
     case kind::uncordon:
       return "readies";
     default:
@@ -187,6 +189,8 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
       return cluster_.set_phase(which, member_phase::serving);
     case kind::drain:
       return cluster_.set_phase(which, member_phase::draining);
+    case kind::health:
+      return cluster_.set_health(which, what.flag);
     case kind::broadcast:
       return cluster_.broadcast(which, what.text);
     case kind::force_leave:

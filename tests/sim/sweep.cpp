@@ -228,6 +228,7 @@ std::string unseen(const sweep_result& of, const random_options& drawn) {
       {"member_losses", "member_loss"},
       {"broadcasts", "broadcast"},
       {"drains", "drain"},
+      {"health_reports", "health"},
       {"readies", "uncordon"},
       {"forgets", "force-leave"},
       {"suspicions_raised", ""},

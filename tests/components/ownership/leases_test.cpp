@@ -2,6 +2,7 @@
 // no key has two holders.
 #include <algorithm>
 
+#include "cluster/lifecycle/health.hpp"
 #include "seeds.hpp"
 #include "simulator.hpp"
 #include "support/catch.hpp"
@@ -1072,6 +1073,46 @@ TEST_CASE("a member writes its shards in full while a new member might not recog
   world.gossip_soon();
   world.run_for(40s);
   CHECK(!abbreviates(world, *group[0]));
+}
+
+TEST_CASE("if the lease store is the database that health checks test, every job resumes") {
+  using lifering::member_phase;
+  using namespace lifering::cluster_detail;
+  const std::size_t unhealthy = GENERATE(1U, 2U, 3U, 5U);
+  simulator world(GENERATE(1U, 2U, 3U));
+  const std::vector<process*> all = world.start_group(5);
+  std::vector<health_rule> rules(all.size(), health_rule({}));
+  const auto score_of = [&](std::size_t i) {
+    lifering::swim::record_fields peer;
+    peer.phase = all[i]->phase;
+    peer.has_fault = rules[i].has_fault();
+    return health_score(*make_record(peer));
+  };
+  std::size_t moves = 0;
+  const std::function<void(std::size_t)> check_health = [&](std::size_t i) {
+    const lifering::base::time_point now(world.now());
+    int score = 0;
+    for (std::size_t peer = 0; peer < all.size(); ++peer)
+      score += peer == i ? 0 : score_of(peer);
+    rules[i].report(all[i]->reaches_store, now);
+    rules[i].set_spare(score >= 1, now);
+    rules[i].advance(now);
+    const auto phase = rules[i].drains() ? member_phase::draining : member_phase::serving;
+    moves += std::exchange(all[i]->phase, phase) != phase;
+    world.gossip_soon();
+    world.after(100ms, [&, i] { check_health((i + 1) % all.size()); });
+  };
+  check_health(0);
+  for (std::size_t i = 0; i < unhealthy; ++i)
+    all[i]->reaches_store = false;
+  world.run_for(40s);
+  for (const std::string& job : world.jobs)
+    CHECK((world.holder_of(job) != nullptr) == (unhealthy < all.size()));
+  for (process* each : all)
+    each->reaches_store = true;
+  world.run_for(15s);
+  world.settle();
+  CHECK(moves == (unhealthy <= 2 ? 2 * unhealthy : 0));
 }
 
 }  // namespace

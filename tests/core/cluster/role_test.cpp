@@ -1,4 +1,6 @@
 // Phases, weights, health reports, tombstones and agreement.
+#include <lifering/cluster/routing.hpp>
+
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
 
@@ -42,6 +44,22 @@ TEST_CASE("a member that is unhealthy for long enough drains, and serves when it
   CHECK(eventually([&] { return serves(both.first, "b"); }));
   CHECK(std::chrono::steady_clock::now() - again >= 400ms);
   CHECK(stat(both.second, "unhealthy") == 0);
+}
+
+TEST_CASE("an unhealthy member takes its keys back if no healthy peer can hold them", "[role]") {
+  auto options = never_failing_options("b");
+  options.health = {.bad_for = 0ms, .good_for = 1h};
+  pair_of_members both(options, never_failing_options("a"));
+  monitor(both.second).set_health(false);
+  REQUIRE(eventually([&] { return !serves(both.first, "b"); }));
+  const std::string cause = GENERATE("shared fault", "drain", "weight 0", "dedicated", "service");
+  if (cause == "shared fault") monitor(both.first).set_health(false);
+  if (cause == "drain") both.first.drain();
+  if (cause == "weight 0") both.first.update({.weight = 0});
+  if (cause == "dedicated") lifering::routing(both.first).dedicate("a").or_throw();
+  if (cause == "service") both.second.update({.services = {{"search", "b:80"}}});
+  CHECK(eventually([&] { return serves(both.first, "b") && both.second.readiness(); }));
+  CHECK(stat(both.second, "unhealthy") == 1);
 }
 
 TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {

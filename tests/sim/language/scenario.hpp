@@ -42,6 +42,7 @@ struct scenario_action {
     metadata,
     uncordon,
     drain,
+    health,  ///< `flag`: the report is good.
     broadcast,
     force_leave,  ///< `other` force-leaves `targets`.
   };

@@ -173,6 +173,9 @@ scenario_action read_action(line_reader& line) {
     simple(kind::uncordon);
   } else if (verb == "drain") {
     simple(kind::drain);
+  } else if (verb == "healthy" || verb == "unhealthy") {
+    simple(kind::health);
+    result.flag = verb == "healthy";
   } else if (verb == "broadcast") {
     simple(kind::broadcast);
     result.text = line.take_quoted("the message");

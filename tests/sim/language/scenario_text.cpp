@@ -130,6 +130,8 @@ std::string to_text(const scenario_action& from) {
       return text.append("metadata ").append(targets).append(" ").append(in_quotes(from.text));
     case kind::uncordon:
       return text.append("uncordon ").append(targets);
+    case kind::health:
+      return text.append(from.flag ? "healthy " : "unhealthy ").append(targets);
     case kind::drain:
       return text.append("drain ").append(targets);
     case kind::broadcast:

@@ -23,6 +23,7 @@ class observer {
 
   /// The member's application has requested a phase: serving or draining.
   virtual void on_phase_requested(member_id, member_phase) {}
+  virtual void on_health_reported(member_id, bool /*good*/) {}
 
   /// Called after each call of a member's state machine: first its events in order, then the step
   /// as a whole. `received` is the input's packet, or null if the input was not a packet.

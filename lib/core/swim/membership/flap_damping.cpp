@@ -1,8 +1,6 @@
 #include "swim/membership/flap_damping.hpp"
 
 #include <algorithm>
-#include <map>
-#include <string>
 #include <utility>
 
 namespace lifering::swim {
@@ -31,25 +29,9 @@ void flap_damping::reset() noexcept {
 }
 
 bool flap_damping::can_be_spared() const {
-  struct ring_size {
-    std::uint64_t members = 1;
-    std::uint64_t serving_peers = 0;
-  };
-  std::map<std::string, ring_size> rings{{"", {}}};  // The cluster ring has the empty name.
-  for (const auto& [service, address] : to_member(*shared_.self()).services)
-    rings.try_emplace(service);
-  for (const member_index id : shared_.table.others()) {
-    const member peer = to_member(shared_.record_of(id));
-    for (auto& [name, size] : rings) {
-      const bool is_on_ring = name.empty() || peer.services.contains(name);
-      if (!is_on_ring || peer.weight.owns_nothing() || peer.claims.dedicated) continue;
-      ++size.members;
-      if (peer.phase == member_phase::serving) ++size.serving_peers;
-    }
-  }
-  return std::ranges::all_of(rings, [](const auto& ring) {
-    return 4 * ring.second.serving_peers > 3 * ring.second.members;
-  });
+  // More than three peers must serve for each member that doesn't, including this one.
+  return shared_.lowest_ring_score(
+             [](const record& peer) { return peer.phase == member_phase::serving ? 1 : -3; }) > 3;
 }
 
 }  // namespace lifering::swim
