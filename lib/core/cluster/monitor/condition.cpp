@@ -48,7 +48,7 @@ member_condition condition_of(cluster_driver& driver) {
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
   condition.is_out_of_descriptors = is_out_of_descriptors();
-  condition.is_unhealthy = driver.observed().is_unhealthy();
+  condition.is_unhealthy = driver.state().lifecycle.is_unhealthy;
   condition.flap_damping_left = driver.observed().flap_damping_left(steady_now());
   condition.is_stalled =
       std::max(driver.dispatcher().time_in_call(), driver.callbacks()->time_in_call()) >
