@@ -72,7 +72,7 @@ TEST_CASE("a member that has raised its epoch is not rejected for a request with
   listed.epoch = make_epoch(generation_of(process.epoch) + 1,
                             salt_of(process.epoch) + (is_same_process ? 0 : 1));
   tested.machine.adopt_view(tested.now(), std::vector{make_record(listed)});
-  request_by_stream(tested, process);
+  request_by_stream(tested, process, true);
   tested.run_for(6s);
   CHECK(is_admitted(tested) == is_same_process);
 }
