@@ -37,12 +37,13 @@ class Example:
     program: str
     arguments: str = ""
     cluster: str = "example"
+    name: str = "example"
     port: int = 8080
     schema: str = ""  # The SQL file to load, if the program requires PostgreSQL.
 
 
 EXAMPLES = [
-    Example("greeter", "3", cluster="tutorial", port=8003),
+    Example("greeter", "3", cluster="tutorial", name="greeter-3", port=8003),
     Example("grpc_greeter", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="greeters", port=50051),
     Example("pins"),
     Example("route_tenants"),
@@ -83,7 +84,20 @@ def check_signal_during_start(bin_directory, example, database):
             while not int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & 1 << signal.SIGTERM - 1:
                 assert time.monotonic() < deadline, f"{example.program} has no handler for SIGTERM"
             process.terminate()
-            assert process.wait(PATIENCE) >= 0, f"{example.program} crashed after SIGTERM during its start"
+            assert process.wait(PATIENCE) == 0, f"{example.program} failed after SIGTERM during its start"
+
+
+def check_signal_during_name_conflict(bin_directory, example, database):
+    """serve_when_joined() waits for as long as another process has the name, so only the signal can end this start."""
+    with contextlib.ExitStack() as cleanup:
+        log = cleanup.enter_context(tempfile.NamedTemporaryFile())
+        start(cleanup, [bin_directory / "lifering-agent", "--name", example.name, "--cluster", example.cluster, "--bind", PEER_ADDRESS],
+              env=CLEAN_ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=log)
+        wait_until(lambda: ": serving." in pathlib.Path(log.name).read_text(), "the peer is serving")
+        process = start_example(cleanup, bin_directory, example, database)
+        wait_until(lambda: "is in use" in pathlib.Path(log.name).read_text(), "the peer has rejected the example")
+        process.terminate()
+        assert process.wait(PATIENCE) == 0, f"{example.program} failed after SIGTERM while it waited for its name"
 
 
 def shut_down(bin_directory, example, database, signal_number):
@@ -134,6 +148,7 @@ def main():
             outcome = shut_down(bin_directory, example, database, signal.SIGTERM)
             assert outcome == GRACEFUL, f"{program} {example.arguments} did not shut down gracefully: {outcome}"
             check_signal_during_start(bin_directory, example, database)
+            check_signal_during_name_conflict(bin_directory, example, database)
 
         outcome = shut_down(bin_directory, examples[0], database, signal.SIGKILL)
         assert outcome == {"exit status": -signal.SIGKILL, "peer reports": "failed"}, f"the control did not detect a crash: {outcome}"

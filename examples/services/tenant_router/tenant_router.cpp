@@ -31,6 +31,7 @@
 // This file has the routing. The forwarding is in http_proxy.hpp, and the server is that of the
 // other services, ../http_server.hpp.
 #include <algorithm>
+#include <boost/asio/post.hpp>
 #include <boost/asio/signal_set.hpp>
 #include <condition_variable>
 #include <iostream>
@@ -295,7 +296,7 @@ class router {
   std::mt19937 random_;
 };
 
-/// Prints the error of await_agreement(), which is not fatal because peers catch up through gossip.
+/// Prints an error that doesn't end the program.
 void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message() << '\n';
 }
@@ -303,11 +304,22 @@ void warn_if_failed(const lifering::result<>& outcome) {
 // The main thread only waits here for a signal or for the member to terminate.
 boost::asio::io_context main_loop;
 
-/// Serves until a signal arrives or the member terminates. The signal doesn't call begin_leave(),
+/// Waits until the member serves, or a signal arrives. The signal doesn't call begin_leave(),
 /// because a backend must stay in the routers' member lists until its sessions have ended.
-void serve_until_signal(lifering::cluster& cluster) {
+void join_unless_signaled(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
-  warn_if_failed(cluster.serve_when_joined());
+  static bool has_result = false;  // After a signal, the callback outlives this function.
+  cluster.serve_when_joined([](const lifering::result<>& serving) {
+    warn_if_failed(serving);
+    boost::asio::post(main_loop, [] { has_result = true; });
+  });
+  while (!has_result && !main_loop.stopped())
+    main_loop.run_one();
+}
+
+/// Serves until a signal arrives or the member terminates.
+void serve_until_signal(lifering::cluster& cluster) {
+  if (main_loop.stopped()) return;
   warn_if_failed(cluster.await_agreement(agreement_timeout));
   if (cluster.readiness()) std::cout << "ready" << std::endl;
   main_loop.run();
@@ -319,6 +331,7 @@ int run_backend(settings config) {
   cluster.start();
   backend service(cluster, config);
   const web::server server = serve_http(config.http, service);
+  join_unless_signaled(cluster);
   serve_until_signal(cluster);
   cluster.drain();
   warn_if_failed(cluster.await_agreement(agreement_timeout));
@@ -333,7 +346,7 @@ int run_router(settings config) {
   lifering::cluster cluster(config.member);
   cluster.start();
   // Join before opening the port, because routing needs the ring.
-  warn_if_failed(cluster.serve_when_joined());
+  join_unless_signaled(cluster);
   {
     router routes(cluster, config);
     const web::server server = serve_http(config.http, routes);

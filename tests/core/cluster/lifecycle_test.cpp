@@ -127,7 +127,10 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecy
   both.second.stop();
   options.name = "c";
   cluster next(options);
-  CHECK(next.start().serve_when_joined());
+  std::optional<freezer> frozen(both.first);
+  next.start().serve();
+  CHECK_FALSE(next.owns("key"));
+  frozen.reset();
   CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 

@@ -101,3 +101,11 @@ TEST_CASE("a member that is needed returns immediately, and waits bad_for to dra
   CHECK_FALSE(drains_at(rule, start + 8s - 1ms));
   CHECK(drains_at(rule, start + 8s));
 }
+
+TEST_CASE("a member that recovers while it is joining doesn't wait for good_for", "[health]") {
+  auto rule = make_health_rule();
+  rule.report(false, start, true);
+  CHECK(drains_at(rule, start + 3s));
+  rule.report(true, start + 4s, true);
+  CHECK_FALSE(drains_at(rule, start + 4s));
+}

@@ -137,7 +137,6 @@ TEST_CASE("each event is logged with the expected text and level", "[status_log]
     status.member_changed(kind, *before);
   status.incumbent_changed(peer.address, {});
   status.incumbent_changed({}, {});
-  status.connectivity(connectivity::joined, false, peer.address, {}, {});
   status.member_updated(*before, *before);
   ++peer.epoch;
   peer.phase = lifering::member_phase::draining;
