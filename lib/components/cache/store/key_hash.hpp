@@ -3,9 +3,9 @@
 #pragma once
 
 #include <algorithm>
-#include <array>
 #include <cstddef>
 #include <cstdint>
+#include <lifering/detail/secret_hash.hpp>
 #include <lifering/ring/hash.hpp>
 #include <string_view>
 #include "cache/store/store.hpp"
@@ -47,17 +47,5 @@ struct hashed_key {
 inline shard_id shard_of(std::string_view key, const node_settings& settings) noexcept {
   return hashed_key::of(key, settings.keys).shard(settings.shard_bits);
 }
-
-/// SipHash with a random secret that each object chooses for itself. With std::hash, an attacker
-/// could compute keys that all fall into one bucket, which makes each lookup linear. The order of a
-/// hash table thus differs from run to run, so nothing may depend on that order.
-class key_hash {
- public:
-  key_hash();
-  std::size_t operator()(std::string_view key) const noexcept;
-
- private:
-  std::array<std::uint8_t, 16> secret_{};
-};
 
 }  // namespace lifering::cache_detail

@@ -172,7 +172,7 @@ TEST_CASE("an entry that expires within a microsecond is not saved, since 0 woul
 
 TEST_CASE(
     "a shard switches to a secret hash function when more than 16 keys collide in one bucket") {
-  CHECK(key_hash()("key") != key_hash()("key"));
+  CHECK(lifering::detail::secret_hash()("key") != lifering::detail::secret_hash()("key"));
   lru_table table;
   std::vector<const lru_table::item*> items;
   const auto has_public_hash = [](auto* each) {

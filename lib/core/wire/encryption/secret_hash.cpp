@@ -1,4 +1,4 @@
-#include "cache/store/key_hash.hpp"
+#include <lifering/detail/secret_hash.hpp>
 
 #include <sodium.h>
 
@@ -6,18 +6,18 @@
 
 #include "base/check.hpp"
 
-namespace lifering::cache_detail {
+namespace lifering::detail {
 
-key_hash::key_hash() {
+secret_hash::secret_hash() {
   LIFERING_CHECK(sodium_init() >= 0);
   crypto_shorthash_keygen(secret_.data());
 }
 
-std::size_t key_hash::operator()(std::string_view key) const noexcept {
+std::size_t secret_hash::operator()(std::string_view key) const noexcept {
   std::array<std::uint8_t, crypto_shorthash_BYTES> digest{};
   crypto_shorthash(digest.data(), reinterpret_cast<const std::uint8_t*>(key.data()), key.size(),
                    secret_.data());
   return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(digest));
 }
 
-}  // namespace lifering::cache_detail
+}  // namespace lifering::detail
