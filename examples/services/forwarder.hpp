@@ -1,10 +1,11 @@
 // Forwards HTTP requests and streams to the owner of their key, without blocking a thread. To use
 // it, copy it together with notifier.hpp and the HTTP server. It follows these rules:
 //
-//   - A request is forwarded at most once, so that members with different rings can't form a loop.
+//   - A request counts its hops, so that members with different rings can't form a loop.
 //   - A request is retried only if it has not been sent, or if it is a GET. Even a PUT is not safe,
 //     because a paused owner could apply the first attempt after the client's next write.
-//   - A response is never retried, so an overloaded owner gets no additional load.
+//   - The owner's response is never retried, so an overloaded owner gets no additional load. An
+//     error from a proxy, such as a sidecar's 503, counts as a connection that broke after sending.
 //   - A pooled connection belongs to one run of a peer's process, and is not used after a restart.
 //   - When the owner changes, a GET goes to the new owner and a stream closes, even if the former
 //     owner hangs. A write that has been sent waits for its response.
@@ -12,6 +13,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <memory>
@@ -30,12 +32,17 @@ namespace web {
 /// Thread-safe. Each member's `options::service` must be the IP address and port of its server.
 class forwarder {
  public:
-  explicit forwarder(lifering::cluster& cluster) : cluster_(cluster) {}
+  /// The timeout must exceed your slowest response, such as a long poll, and any pause in a stream.
+  explicit forwarder(lifering::cluster& cluster,
+                     std::chrono::milliseconds response_timeout = std::chrono::seconds(15))
+      : cluster_(cluster), response_timeout_(response_timeout) {}
 
   /// Returns the owner's response, or nothing if this member should serve the request. Throws
   /// std::runtime_error if no owner responds, or if the response's body exceeds 1 MiB. A write may
-  /// have been applied nevertheless.
-  awaitable<std::optional<response>> forward(const std::string& key, const request& incoming) {
+  /// have been applied nevertheless. After `max_hops`, even a non-owner should serve the request.
+  awaitable<std::optional<response>> forward(const std::string& key, const request& incoming,
+                                             long max_hops = 1) {
+    if (hops_of(incoming) >= max_hops) co_return std::nullopt;
     const auto sent = co_await call_owner(key, incoming, false);
     if (!sent) co_return std::nullopt;
     co_return std::move(sent->received);
@@ -44,11 +51,12 @@ class forwarder {
   /// Relays the owner's response to a GET until it ends, the owner changes or the server shuts
   /// down. Returns false if this member should serve the stream. Throws if a connection closes.
   awaitable<bool> forward_stream(const std::string& key, const request& incoming, client& peer) {
+    if (hops_of(incoming) > 0) co_return false;
     const auto sent = co_await call_owner(key, incoming, true);
     if (!sent) co_return false;
     co_await peer.begin_stream(std::move(sent->received));
     while (!sent->parser.is_done() && !peer.must_close) {
-      sent->stream.expires_after(response_timeout);
+      sent->stream.expires_after(response_timeout_);
       co_await sent->read_piece(sent->parser);
       co_await peer.send(sent->take_body());
     }
@@ -56,11 +64,10 @@ class forwarder {
   }
 
  private:
-  static constexpr char forwarded_field[] = "X-Forwarded-To-Owner";
+  static constexpr char forwarded_field[] = "X-Forwarded-To-Owner";  ///< The number of hops.
   static constexpr std::size_t max_response_body = 1 << 20;
   static constexpr std::chrono::seconds connect_timeout{1};
-  /// Also the longest pause in a stream, so a stream must send heartbeats.
-  static constexpr std::chrono::seconds response_timeout{15};
+  static constexpr std::chrono::seconds probe_timeout{3};
   /// Exceeds the time that the cluster takes to detect a failure.
   static constexpr std::chrono::seconds retry_time{10};
 
@@ -82,9 +89,7 @@ class forwarder {
     }
 
     /// Receives the whole response, or only the header of a stream.
-    awaitable<void> run(const request& incoming, bool is_stream) {
-      // The ring may have changed just before the subscription began.
-      if (has_moved()) throw std::runtime_error("the key has moved");
+    awaitable<void> run(request outgoing, bool is_stream, std::chrono::milliseconds timeout) {
       if (!stream.socket().is_open()) {
         const tcp::endpoint address = parse_endpoint(owner.service);
         stream.expires_after(connect_timeout);
@@ -94,19 +99,21 @@ class forwarder {
         stream.socket().set_option(tcp::socket::linger(true, 0));
       }
 
-      std::string bytes = std::string(incoming.method_string()) + ' ' +
-                          std::string(incoming.target()) + " HTTP/1.1\r\n" + forwarded_field +
-                          ": 1\r\n";
-      append_fields(incoming, bytes);
-      bytes += "\r\n" + incoming.body();
-      may_retry = incoming.method() == verb::get;
-      stream.expires_after(response_timeout);
+      outgoing.set(forwarded_field, std::to_string(hops_of(outgoing) + 1));
+      std::string bytes = std::string(outgoing.method_string()) + ' ' +
+                          std::string(outgoing.target()) + " HTTP/1.1\r\n";
+      append_fields(outgoing, bytes);
+      bytes += "\r\n" + outgoing.body();
+      may_retry = outgoing.method() == verb::get;
+      stream.expires_after(timeout);
       co_await asio::async_write(stream, asio::buffer(bytes), use_awaitable);
 
       parser.body_limit(is_stream ? UINT64_MAX : max_response_body);
-      parser.skip(incoming.method() == verb::head);
+      parser.skip(outgoing.method() == verb::head);
       co_await read_header(parser);
       received.base() = parser.get().base();
+      if (received.result_int() >= 500 && received.count(application_error_field) == 0)
+        throw std::runtime_error("a proxy responded with " + std::to_string(received.result_int()));
       remove_hop_by_hop(received);
       if (is_stream) co_return;
       while (!parser.is_done())
@@ -131,6 +138,10 @@ class forwarder {
     notifier::subscription ring_changes;
   };
 
+  static long hops_of(const request& incoming) {
+    return std::max(0L, std::strtol(std::string(incoming[forwarded_field]).c_str(), nullptr, 10));
+  }
+
   static connection_pool& pool_of(const asio::any_io_executor& executor) {
     return asio::use_service<connection_pool>(executor.context());
   }
@@ -146,11 +157,21 @@ class forwarder {
                               : dynamic_cast<const bad_message*>(&error) != nullptr;
   }
 
+  /// Distinguishes a slow request from a server that is unreachable or hangs. Status 404 suffices.
+  awaitable<bool> owner_responds(attempt& failed, const request& incoming) try {
+    request probe{{verb::options, "/", 11}, {}};
+    probe.set(http::field::host, incoming[http::field::host]);
+    attempt call(*this, failed.key, failed.owner, failed.stream.get_executor());
+    co_await call.run(probe, false, probe_timeout);
+    co_return true;
+  } catch (const std::runtime_error&) {
+    co_return false;
+  }
+
   /// Returns the successful attempt, or null if this member should serve the request.
   awaitable<std::unique_ptr<attempt>> call_owner(const std::string& key, const request& incoming,
                                                  bool is_stream) {
     using enum lifering::call_outcome;
-    if (incoming.count(forwarded_field) != 0) co_return nullptr;
     const auto executor = co_await asio::this_coro::executor;
     const auto deadline = steady_clock::now() + retry_time;
     for (int failures = 0;; ++failures) {
@@ -166,8 +187,11 @@ class forwarder {
       }
 
       const std::string& peer = call->owner.name;
+      if (call->has_moved()) continue;  // The ring changed just before the subscription began.
+      const auto times_out_at = steady_clock::now() + response_timeout_;
+      std::string cause;
       try {
-        co_await call->run(incoming, is_stream);
+        co_await call->run(incoming, is_stream, response_timeout_);
         monitor_.report_call(failures == 0 ? forwarded : retried, peer);
         co_return call;
       } catch (const std::runtime_error& error) {
@@ -175,19 +199,21 @@ class forwarder {
           monitor_.report_call(failed);
           throw std::runtime_error("invalid response from " + peer + ": " + error.what());
         }
-        // An immediate probe detects a crash sooner. It can't harm a healthy peer.
-        static_cast<void>(monitor_.suspect(peer));
-        if (!call->may_retry || steady_clock::now() > deadline) {
-          monitor_.report_call(failed, peer, error.what());
-          throw std::runtime_error("failed to forward the request to " + peer + ": " +
-                                   error.what());
-        }
+        cause = error.what();
+      }
+      // An immediate probe detects a crash sooner. It can't harm a healthy peer.
+      static_cast<void>(monitor_.suspect(peer));
+      if (!call->may_retry || steady_clock::now() > std::min(deadline, times_out_at)) {
+        const bool is_reachable = co_await owner_responds(*call, incoming);
+        monitor_.report_call(failed, is_reachable ? "" : peer, cause);
+        throw std::runtime_error("failed to forward the request to " + peer + ": " + cause);
       }
       co_await sleep_for(std::chrono::milliseconds(5 << std::min(failures, 6)));
     }
   }
 
   lifering::cluster& cluster_;
+  const std::chrono::milliseconds response_timeout_;
   lifering::monitor monitor_{cluster_};
   notifier ring_changes_{cluster_};
 };

@@ -96,6 +96,7 @@ awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   } catch (const std::exception& error) {
     outgoing = text_response(error.what(), status::service_unavailable);
   }
+  if (outgoing.result_int() >= 500) outgoing.set(application_error_field, "1");
   if (!peer.is_streaming) co_await peer.reply(std::move(outgoing));
 }
 

@@ -39,6 +39,10 @@ response text_response(std::string text, status code = status::ok);
 /// Whether the text has 1 to 64 letters, digits, _ or -.
 bool is_name(std::string_view text);
 
+/// The server adds this field to a route's response with a status of 500 or above, which
+/// distinguishes it from an error that a proxy has generated.
+inline constexpr char application_error_field[] = "X-Application-Error";
+
 struct client;  // Defined in http_connection.hpp.
 
 /// Maps requests to a handler coroutine. In the pattern, `{name}` matches a string that is_name()

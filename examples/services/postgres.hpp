@@ -5,6 +5,7 @@
 #include <libpq-fe.h>
 #include <poll.h>
 
+#include <chrono>
 #include <iostream>
 #include <memory>
 #include <mutex>
@@ -18,8 +19,12 @@ class postgres {
  public:
   using rows = std::vector<std::vector<std::string>>;
 
-  /// Takes a libpq connection string, such as "host=db dbname=shop". Connects when needed.
-  explicit postgres(std::string address) : address_(std::move(address)) {}
+  /// Takes a libpq connection string, such as "host=db dbname=shop". Connects when needed. A call
+  /// fails if the server's host acknowledges no packet for `network_timeout`.
+  explicit postgres(std::string address,
+                    std::chrono::milliseconds network_timeout = std::chrono::seconds(4))
+      : address_(std::move(address)),
+        network_timeout_ms_(std::to_string(network_timeout.count())) {}
 
   /// Runs a statement as one transaction, and blocks meanwhile. Throws std::runtime_error if it
   /// fails or its outcome is unknown. A retry would be wrong: a conditional write would conflict
@@ -41,6 +46,22 @@ class postgres {
     const std::lock_guard lock(mutex_);
     idle_.push_back(std::move(link));
     return found;
+  }
+
+  /// Whether the server responds, and would accept writes to these tables, such as "{a,b}". Logs
+  /// the reason if not. The query takes no locks on the tables, so a busy database passes.
+  bool can_write_to(const std::string& tables) try {
+    const rows denied = query(
+        "SELECT t FROM unnest($1::regclass[]) t, unnest('{select,insert,update}'::text[]) p "
+        "WHERE NOT has_table_privilege(t, p) OR current_setting('transaction_read_only')::bool",
+        {tables});
+    if (denied.empty()) return true;
+    std::cerr << "database error: the table " + denied[0][0] + " is read-only or not accessible\n";
+    const std::lock_guard lock(mutex_);
+    idle_.clear();  // After a failover, a new connection may reach another server.
+    return false;
+  } catch (const std::runtime_error&) {
+    return false;
   }
 
  private:
@@ -95,7 +116,8 @@ class postgres {
   connection connect() const {
     const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
                                  "keepalives_interval", "dbname",           nullptr};
-    const char* const values[] = {"5", "4000", "2", "1", address_.c_str(), nullptr};
+    const char* const values[] = {"5",    network_timeout_ms_.c_str(), "2", "1", address_.c_str(),
+                                  nullptr};
     connection link(PQconnectdbParams(names, values, 1), PQfinish);
     if (PQstatus(link.get()) != CONNECTION_OK) fail(link);
     execute(link, "SET statement_timeout = '5s'");
@@ -103,6 +125,7 @@ class postgres {
   }
 
   const std::string address_;
+  const std::string network_timeout_ms_;
   std::mutex mutex_;
   std::vector<connection> idle_;
 };
