@@ -187,6 +187,126 @@ TEST_CASE("a map with an expiry of 0 frees each object when its lock ends") {
   CHECK(map.stats().entries == 0);
 }
 
+TEST_CASE("expiries are spread over the last quarter, and the maximum doesn't overflow") {
+  const auto expiry = GENERATE(std::chrono::milliseconds(1000h), std::chrono::milliseconds::max());
+  const auto longest = std::min<std::chrono::milliseconds>(expiry, std::chrono::years(100));
+  int_map map(settled_member(), {.expiry = expiry});
+  std::array<int, 5> counts{};
+  for (int i = 0; i < 1000; ++i) {
+    const auto shortened_by = longest - map.lock(std::to_string(i))->expires_in();
+    REQUIRE(shortened_by >= 0ms);
+    REQUIRE(shortened_by < longest / 4);
+    ++counts.at(static_cast<std::size_t>(shortened_by / (longest / 20)));
+  }
+  CHECK(std::ranges::min(counts) > 100);
+}
+
+TEST_CASE("new keys free the expired objects without a ring event") {
+  int_map map(settled_member(), {.expiry = 50ms, .capacity = GENERATE(2000U, 200'000U)});
+  for (int i = 0; i < 1000; ++i)
+    hits(map, std::to_string(i));
+  std::this_thread::sleep_for(70ms);
+  for (int i = 0; i < 1000; ++i)
+    map.lock("never loaded")->commit();
+  CHECK(map.stats().entries == 0);
+}
+
+TEST_CASE("only the last of several queued ring events scans the map") {
+  lone_member lone;
+  int_map map(lone.member, {.expiry = 1h});
+  drain_and_notify(lone.member);
+  std::promise<void> stuck, resume;
+  std::promise<std::size_t> entries_after_drain;
+  const auto is_stuck = stuck.get_future(), resumed = resume.get_future();
+  auto entries = entries_after_drain.get_future();
+  const auto listener =
+      lifering::routing(lone.member)
+          .on_change([&, is_first = true](const lifering::ring_event& change) mutable {
+            if (change.moved == 0) return;
+            if (change.members == 0) entries_after_drain.set_value(map.stats().entries);
+            if (!std::exchange(is_first, false)) return;
+            stuck.set_value();
+            resumed.wait();
+          });
+  lone.member.serve();
+  is_stuck.wait();
+  hits(map);
+  move_away_and_back(lone.member);
+  lone.member.update({.weight = 2});  // The last event moves no key.
+  resume.set_value();
+  CHECK(entries.get() == 1);
+  CHECK(eventually([&] { return map.stats().entries == 0; }));
+  listener.remove();
+}
+
+TEST_CASE("each map hashes differently, so a client can't choose keys that collide") {
+  const auto order_of_destruction = [] {
+    std::vector<int> order;
+    {
+      lifering::state_map<std::shared_ptr<void>> map(settled_member(), {.expiry = 1h});
+      for (int i = 0; i < 50; ++i) {
+        auto held = map.lock(std::to_string(i)).or_throw();
+        held.emplace(nullptr, [&order, i](void*) { order.push_back(i); });
+        held.commit();
+      }
+    }
+    return order;
+  };
+  CHECK(order_of_destruction() != order_of_destruction());
+}
+
+TEST_CASE("erase() discards one object, and doesn't wait for its lock") {
+  int_map map(settled_member(), {.expiry = 1h, .capacity = 1000});
+  for (int i = 0; i < 999; ++i)
+    hits(map, std::to_string(i));
+  SECTION("the key is absent") {
+    map.erase("key");
+    map.erase("");
+  }
+  SECTION("the key is unlocked") {
+    hits(map);
+    map.erase("key");
+  }
+  SECTION("the object is being loaded") {
+    auto held = map.lock("key").or_throw();
+    map.erase("key");
+    held.emplace(7);
+    held.commit();
+  }
+  SECTION("the object is locked, and a request waits") {
+    hits(map);
+    auto held = map.lock("key").or_throw();
+    bool was_present = true;
+    map.lock("key", [&](int_lock next) { was_present = next->has_value(); });
+    map.erase("key");
+    CHECK(held.has_value());
+    held.commit();
+    CHECK_FALSE(was_present);
+  }
+  CHECK(map.stats().entries == 999);
+  CHECK_FALSE(hits(map));
+  CHECK(hits(map));
+}
+
+TEST_CASE("a lock that begins after erase() never finds an older object") {
+  int_map map(settled_member(), {.expiry = 1h, .capacity = 10});
+  std::atomic<int> row = 0;
+  const auto read = [&] {
+    auto held = map.lock("key", 1h).or_throw();
+    const int value = held.has_value() ? *held : held.emplace(row);
+    held.commit();
+    return value;
+  };
+  const std::jthread reader([&](const std::stop_token& stop) {
+    while (!stop.stop_requested())
+      read();
+  });
+  while (++row < 2000) {
+    map.erase("key");
+    REQUIRE(read() == row);
+  }
+}
+
 TEST_CASE("a full map evicts neither a locked key nor one that is in constant use") {
   int_map map(settled_member(), {.expiry = 1h, .capacity = 100});
   auto held = map.lock("locked").or_throw();
