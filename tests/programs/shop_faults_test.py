@@ -7,7 +7,8 @@ or if a graceful change fails a request. With --quiet-machine, the load is twice
 date within the expiry, plus half a second for the reload. It prints the table of measurements.md.
 
 A write repairs a stale cart, so each customer writes only briefly, and is then only read for twice the expiry. A few customers of
-one member write all the time, which gives the balancer something to move.
+one member write all the time, which gives the balancer something to move. One customer has several clients that never pause,
+and slow commits. The rows of others are deleted behind their owners, and must not come back.
 """
 import asyncio
 import collections
@@ -56,8 +57,10 @@ class Clients:
             writer.write(f"{line} HTTP/1.0\r\nX-Tenant: {customer}\r\n\r\n".encode())
             yield reader
 
-    async def send(self, is_write, customer):
-        self.history.append(request := Request(is_write, customer, now()))
+    async def send(self, is_write, customer, is_recorded=True):
+        request = Request(is_write, customer, now())
+        if is_recorded:
+            self.history.append(request)
         try:
             async with self.connect("POST /cart/anvil" if is_write else "GET /cart", customer) as reader:
                 request.response = (await asyncio.wait_for(reader.read(), PATIENCE)).decode()
@@ -65,6 +68,21 @@ class Clients:
             request.response = repr(error)
         if found := re.match(r"HTTP/1.0 200.*version (\d+)", request.response, re.S):
             request.version, request.ended = int(found[1]), now()
+        return request.version
+
+    async def write_without_pause(self, working):
+        while not working.done():
+            if not await self.send(True, "busy"):
+                await asyncio.sleep(0.1)
+
+    async def write_after_deletions(self, working):
+        """The history has only the write after the deletion, so an anvil that comes back is one too many."""
+        while not working.done():
+            customer = f"deleted-{time.monotonic_ns()}"
+            if await self.send(True, customer, is_recorded=False):
+                await asyncio.to_thread(self.shops.delete_rows, customer)
+                await self.send(True, customer)
+            await asyncio.sleep(1)
 
     async def follow(self, customer):
         """Reconnects when the stream closes, or has missed two heartbeats."""
@@ -81,6 +99,8 @@ class Clients:
         streams = [asyncio.create_task(self.follow(customer)) for customer in self.events]
         async with asyncio.TaskGroup() as tasks:
             working, readers = tasks.create_task(asyncio.to_thread(work)), itertools.cycle(CUSTOMERS)
+            for client in [self.write_after_deletions] + 8 * [self.write_without_pause]:
+                tasks.create_task(client(working))
             while not working.done():
                 writer = CUSTOMERS[int(now() / (2 * EXPIRY) % 1 * len(CUSTOMERS)) - random.randrange(4)]
                 for request in (True, writer), (random.random() < 0.7, random.choice(self.hot)), (False, next(readers)), (False, next(readers)):
@@ -130,6 +150,7 @@ def check_that_the_checks_can_fail():
 
 def main(shops, hosts):
     shops.launch("shop-1", "shop-2", "shop-3")
+    shops.before_each_update("IF NEW.customer = 'busy' THEN PERFORM pg_sleep(0.02); END IF")
     clients, periods = Clients(shops), []
 
     def launch(*names):

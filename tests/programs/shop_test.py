@@ -5,14 +5,18 @@
 The expiry is long, so that it can't hide a missing reload. shop_faults_test.py tests the shop under load.
 """
 import http.client
+import http.server
 import itertools
 import json
+import pathlib
+import subprocess
 import sys
+import threading
 import time
 import unittest
 
 from shops import HOSTS, PATIENCE, Shops, eventually
-from proxies import fetch, skip_without
+from proxies import Haproxy, fetch, skip_without
 from servers import Relay, freeze, unread_bytes_at
 
 skip_without("haproxy", "wrk")
@@ -66,6 +70,25 @@ class Shop(unittest.TestCase):
     def add_behind_the_owner(self, tenant):
         return int(self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant, **{"X-Forwarded-To-Owner": "1"})[1].split()[1])
 
+    def replace_with_a_fake(self, name, respond):
+        """An agent takes the member's place. respond(request) returns its server's status, or None to close the connection."""
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                if status := respond(self):
+                    self.send_response_only(status)
+                    self.end_headers()
+            do_PUT = do_OPTIONS = do_GET
+
+        self.shops.stop(name)
+        server = self.enterContext(http.server.ThreadingHTTPServer((HOSTS[name], 8080), Handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        self.shops.running[name] = self.shops.start(
+            [pathlib.Path(self.shops.program).with_name("lifering-agent"), "--name", name, "--cluster", "shop", "--join", HOSTS["shop-1"],
+             "--bind", f"{HOSTS[name]}:7946", "--control", f"{HOSTS[name]}:7947", "--service", f"{HOSTS[name]}:8080"],
+            stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.shops.wait_for_one_ring()
+
     def test_rolling_restart_fails_no_request_and_neither_loses_nor_repeats_an_update(self):
         gently = "function delay() return 200 end"
         print(self.shops.add_anvils_through_a_rolling_restart(200, 60, gently, [("timeout server 30s", "timeout server 120s")]))
@@ -93,12 +116,116 @@ class Shop(unittest.TestCase):
             self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant, **{"X-If-Version": version - age})[0], status)
         self.assertEqual(self.shops.anvils()[tenant], version)
 
+    def test_a_write_does_not_restore_a_cart_whose_rows_were_deleted(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        self.exchange(connection, "PUT", "/cart/anvil/5", tenant)
+        self.make_stale(tenant)
+        self.shops.delete_rows(tenant)
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "version 1\n"))
+        self.assertEqual(self.shops.anvils()[tenant], 1)
+
+    def test_after_a_conflict_a_non_owner_passes_the_write_to_the_owner_unless_it_has_made_too_many_hops(self):
+        tenant, query = self.tenant_of("shop-2"), self.shops.database.query
+        self.add_behind_the_owner(tenant)
+        query("CREATE SEQUENCE attempts; ALTER TABLE carts ADD writer text")
+        self.shops.before_each_update("IF nextval('attempts') % 2 = 1 THEN RETURN NULL; END IF; NEW.writer = current_setting('application_name')")
+        for hops, version, writer in (1, 2, "shop-2"), (8, 3, "shop-3"):
+            self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant, **{"X-Forwarded-To-Owner": hops})
+            self.assertEqual(query("SELECT version, writer FROM carts"), f"{version}|{writer}")
+
+    def test_writes_that_wait_for_a_cart_follow_it_to_its_new_owner(self):
+        database = self.shops.database
+        relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
+        self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
+        tenant, (first, *waiting) = self.tenant_of("shop-2"), [self.connect("shop-2") for _ in range(10)]
+        database.query("ALTER TABLE cart_items ADD writer text DEFAULT current_setting('application_name')")
+        relay.freezes_at = b"WITH updated"
+        self.send(first, "POST", "/cart/anvil", tenant)
+        eventually(lambda: not relay.is_thawed.is_set())
+        for number, connection in enumerate(waiting):
+            self.send(connection, "POST", f"/cart/rope-{number}", tenant)
+        fetch(f"{HOSTS['shop-2']}:7947", "/drain", "POST")
+        eventually(lambda: all(self.shops.metric(name, "ring_nodes") == 2 for name in HOSTS))
+        relay.freezes_at = None
+        relay.freeze(False)
+        self.assertEqual([self.read_response(connection)[0] for connection in waiting], [200] * 9)
+        self.assertEqual(database.query("SELECT count(*) FROM cart_items WHERE writer <> 'shop-2'"), "9")
+
+    def test_more_streams_than_may_wait_for_a_cart_fail_no_request_and_stay_open(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        self.shops.before_each_update("PERFORM pg_sleep(0.1)")
+        streams = [self.stream("shop-2", tenant) for _ in range(1200)]
+        for stream in streams:
+            next(stream)
+        for version in range(1, 11):
+            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, f"version {version}\n"))
+        for stream in streams:
+            self.assertIn(10, (cart["version"] for cart in stream))
+
+    def test_after_a_proxys_error_a_read_is_retried_but_a_write_is_not(self):
+        tenant, statuses = self.tenant_of("shop-2"), {"GET": [502, 503, 504, 200], "PUT": [503, 200], "OPTIONS": [503]}
+        self.replace_with_a_fake("shop-2", lambda request: statuses[request.command].pop(0))
+        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
+        self.assertEqual(self.exchange(self.connect(), "PUT", "/cart/anvil/1", tenant)[0], 503)
+        eventually(lambda: "a proxy responded with 503" in self.shops.log("shop-1"))
+
+    def test_a_timeout_is_not_retried_and_reports_the_owner_only_if_it_responds_to_nothing(self):
+        self.restart("shop-1", FORWARD_TIMEOUT_MS="500")
+        slow, hung, received = self.tenant_of("shop-2"), self.tenant_of("shop-3"), []
+        self.replace_with_a_fake("shop-2", lambda request: received.append(request.command) or (
+            404 if request.command == "OPTIONS" else time.sleep(PATIENCE)))
+        self.replace_with_a_fake("shop-3", lambda request: time.sleep(PATIENCE))
+        for tenant in slow, hung:
+            self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 503)
+        eventually(lambda: 'calls to member "shop-3"' in self.shops.log("shop-1"), lambda: self.shops.log("shop-1"))
+        self.assertNotIn('calls to member "shop-2"', self.shops.log("shop-1"))
+        self.assertCountEqual(received, ["GET", "OPTIONS"])
+
+    def test_haproxy_removes_the_forwarding_header_and_does_not_retry_a_write(self):
+        tenant, headers = self.tenant_of("shop-2"), []
+        self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
+        proxy = self.enterContext(Haproxy([f"{HOSTS['shop-1']}:7947"], token=""))
+        eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
+        self.assertEqual(fetch(proxy.address, "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"})[0], 502)
+        self.assertEqual(headers, [None])
+
+    def test_a_member_serves_only_while_it_can_use_its_tables(self):
+        shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
+        for cause, remedy in ('role "clerk" does not exist', "CREATE USER clerk"), ("not accessible", "GRANT ALL ON carts, cart_items, prices TO clerk"):
+            shops.stop("shop-2")  # The second time, it is still waiting for its tables.
+            shops.spawn("shop-2", DATABASE=database.address_in(database.directory, user="clerk"))
+            eventually(lambda: shops.log("shop-2").count(cause) >= 3, lambda: shops.log("shop-2"))
+            self.assertFalse(shops.is_ready("shop-2"))
+            database.query(remedy)
+        shops.wait_for_one_ring()
+
+        database.query("ALTER USER clerk SET default_transaction_read_only = on")
+        database.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'clerk'")
+        eventually(lambda: shops.metric("shop-1", "ring_nodes") == 2)
+        self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant), (200, "version 1\n"))
+        database.query("ALTER USER clerk RESET ALL")
+        shops.wait_for_one_ring()
+
+    def test_a_busy_connection_pool_is_no_fault_and_a_database_outage_leaves_an_owner(self):
+        shops, tenants = self.shops, list(itertools.islice(self.shops.customers_of("shop-2"), 16))
+        busy = threading.Thread(target=shops.database.query, args=["LOCK carts; SELECT pg_sleep(8)"])
+        busy.start()
+        while busy.is_alive():
+            for tenant in tenants:
+                self.send(self.connect(), "POST", "/cart/anvil", tenant)
+            self.assertEqual(shops.metric("shop-2", "unhealthy"), 0)
+            busy.join(0.5)
+        shops.database.stop()
+        eventually(lambda: all(shops.metric(name, "unhealthy") for name in HOSTS))
+        time.sleep(3)  # A member with a fault of its own would have drained by now.
+        shops.wait_for_one_ring()
+
     def test_a_write_whose_outcome_is_unknown_is_not_retried_and_a_failed_write_leaves_nothing_in_memory(self):
         database = self.shops.database
         relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
         self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
         tenant, connection = self.tenant_of("shop-2"), self.connect()
-        relay.freezes_at = b"WITH checked"
+        relay.freezes_at = b"WITH updated"
         self.send(connection, "POST", "/cart/anvil", tenant)
         eventually(lambda: not relay.is_thawed.is_set())
         relay.freezes_at, relay.drops_next_response = None, True

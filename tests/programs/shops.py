@@ -52,15 +52,32 @@ class Shops(Processes):
         self.database = Postgres(self, *database_settings)
         self.database.query((EXAMPLES / "services/schema.sql").read_text())
 
+    def spawn(self, name, **variables):
+        words = self.hosts[name].inside(self.program) if self.hosts else [self.program]
+        self.running[name] = self.start(words, stderr=self.enter_context(open(self.directory / name, "a")), env={
+            "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": self.ips[name], "PGAPPNAME": name,
+            "LIFERING_JOIN": ",".join(self.ips.values()), "DATABASE": self.database.address, **self.variables, **variables})
+
     def launch(self, *names, **variables):
         """Returns when these members are ready."""
         for name in names:
-            words = self.hosts[name].inside(self.program) if self.hosts else [self.program]
-            self.running[name] = self.start(words, stderr=self.enter_context(open(self.directory / name, "a")), env={
-                "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": self.ips[name],
-                "LIFERING_JOIN": ",".join(self.ips.values()), "DATABASE": self.database.address, **self.variables, **variables})
+            self.spawn(name, **variables)
         for name in names:
-            eventually(lambda: fetch(f"{self.ips[name]}:7947", "/ready")[0] == 200, (self.directory / name).read_text)
+            eventually(lambda: self.is_ready(name), lambda: self.log(name))
+
+    def is_ready(self, name):
+        return fetch(f"{self.ips[name]}:7947", "/ready")[0] == 200
+
+    def log(self, name):
+        return (self.directory / name).read_text()
+
+    def before_each_update(self, statements):
+        """Runs PL/pgSQL while a cart's row is locked. With RETURN NULL, the shop sees a conflict."""
+        self.database.query(f"CREATE FUNCTION hook() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {statements}; RETURN NEW; END $$;"
+                            "CREATE TRIGGER hook BEFORE UPDATE ON carts FOR EACH ROW EXECUTE FUNCTION hook()")
+
+    def delete_rows(self, customer):
+        self.database.query(";".join(f"DELETE FROM {table} WHERE customer = '{customer}'" for table in ("cart_items", "carts")))
 
     def metric(self, member, name):
         found = re.search(rf"^lifering_{re.escape(name)} (\S+)", fetch(f"{self.ips[member]}:7947", "/metrics")[1].decode(), re.M)
@@ -83,7 +100,7 @@ class Shops(Processes):
 
     def stop(self, name):
         self.running[name].terminate()
-        assert self.running[name].wait(PATIENCE) == 0, (self.directory / name).read_text()
+        assert self.running[name].wait(PATIENCE) == 0, self.log(name)
 
     def add_anvils_through_a_rolling_restart(self, connections, tenants, script="", edits=()):
         """wrk calls HAProxy, which has the guide's configuration. Fails unless every request has succeeded, and the database
