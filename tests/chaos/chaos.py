@@ -79,7 +79,7 @@ class Run:
         for request in self.clients.history[-2000:]:
             if request.ended > since and (not request.is_ok or request.pod == "proxy" and request.hops > 0):
                 return str(request)
-        for line, began in dict(self.clients.waiting_since).items():
+        for (line, _), began in dict(self.clients.waiting_since).items():
             if began < since and not line.startswith("stream"):
                 return f"'{line}' is still waiting for its response"
         holders = self.world.holders()

@@ -11,6 +11,7 @@ import re
 
 FAULT = {"requests", "updates", "entries"}
 DEPOSITS = ("deposit", "deposit-here")
+BUSY_CLIENTS = 3  # Of the ledger "busy". Every other ledger has one writer.
 LEDGER_EXPIRY = 15.01  # As in service.cpp, plus the resolution of the state map's clock.
 SETTLING_TIME = 3.5  # Of a token, with a margin for a late timer.
 
@@ -82,15 +83,21 @@ def lost_updates(history, timeline, excuses):
 
 def wrong_ledgers(history):
     """shop.md: "An acknowledged write is applied exactly once", and a failed one at most once. No fault excuses a breach."""
-    counts, sent = collections.Counter(), collections.Counter()
-    for request in (each for each in history if each.verb in DEPOSITS):
+    acknowledged, sent = collections.defaultdict(dict), collections.Counter(busy=BUSY_CLIENTS - 1)  # Some are still under way.
+    for request in (each for each in history if each.verb in (*DEPOSITS, "delete")):
+        balances = acknowledged[request.key]  # When each was acknowledged.
+        if request.verb == "delete":
+            sent[request.key] -= len(balances) if request.is_ok else 0
+            balances.clear()
+            continue
         sent[request.key] += 1
         if request.is_ok:
-            if request.number <= counts[request.key]:
-                yield request.ended, f"an acknowledged deposit was lost: {request}, after the balance {counts[request.key]}"
+            earlier = next((balance for balance, at in reversed(balances.items()) if at < request.began), 0)
+            if request.number in balances or request.number < earlier:
+                yield request.ended, f"an acknowledged deposit was lost: {request}, after the balance {max(balances)}"
             if request.number > sent[request.key]:
-                yield request.ended, f"a deposit was applied twice: {request}, after {sent[request.key]} requests"
-            counts[request.key] = request.number
+                yield request.ended, f"a deposit was applied twice or after its deletion: {request}, after {sent[request.key]} requests"
+            balances[request.number] = request.ended
 
 
 def stale_ledgers(history, excuses):

@@ -49,6 +49,15 @@ class Checks(unittest.TestCase):
         self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 1")))
         self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 4")))
 
+    def test_concurrent_deposits_may_be_acknowledged_in_any_order_but_not_with_the_same_balance(self):
+        for balances, count in ((2, 1), 0), ((2, 2), 1), ((1, 5), 1):
+            self.expect(count, checks.wrong_ledgers([Request("deposit", "busy", "a", 0, 1, f"ok {each}") for each in balances]))
+
+    def test_a_deleted_deposit_that_comes_back_is_reported(self):
+        for deletion, balance, count in ("ok", 1, 0), ("ok", 2, 1), ("error late", 1, 0), ("error late", 2, 0):
+            history = [request("deposit", 0, "ok 1"), request("delete", 1, deletion), request("deposit", 2, f"ok {balance}")]
+            self.expect(count, checks.wrong_ledgers(history))
+
     def test_a_stale_balance_is_reported_after_the_settling_time_and_in_a_fault_after_the_expiry(self):
         history = [request("deposit", 2, "ok 5"), *(request("balance", time, "ok 4") for time in (3, 10, 20)), request("balance", 30, "ok 5")]
         self.expect(2, checks.stale_ledgers(history, []))
