@@ -158,14 +158,15 @@ class forwarder {
   }
 
   /// Distinguishes a slow request from a server that is unreachable or hangs. Status 404 suffices.
-  awaitable<bool> owner_responds(attempt& failed, const request& incoming) try {
+  awaitable<bool> is_unresponsive(attempt& failed, const request& incoming) try {
+    if (failed.has_moved()) co_return false;
     request probe{{verb::options, "/", 11}, {}};
     probe.set(http::field::host, incoming[http::field::host]);
     attempt call(*this, failed.key, failed.owner, failed.stream.get_executor());
     co_await call.run(probe, false, probe_timeout);
-    co_return true;
-  } catch (const std::runtime_error&) {
     co_return false;
+  } catch (const std::runtime_error&) {
+    co_return true;
   }
 
   /// Returns the successful attempt, or null if this member should serve the request.
@@ -173,7 +174,7 @@ class forwarder {
                                                  bool is_stream) {
     using enum lifering::call_outcome;
     const auto executor = co_await asio::this_coro::executor;
-    const auto deadline = steady_clock::now() + retry_time;
+    steady_clock::time_point deadline;
     for (int failures = 0;; ++failures) {
       std::unique_ptr<attempt> call;
       if (const auto owner = cluster_.owner(key); !owner) {
@@ -203,9 +204,10 @@ class forwarder {
       }
       // An immediate probe detects a crash sooner. It can't harm a healthy peer.
       static_cast<void>(monitor_.suspect(peer));
+      if (failures == 0 || call->has_moved()) deadline = steady_clock::now() + retry_time;
       if (!call->may_retry || steady_clock::now() > std::min(deadline, times_out_at)) {
-        const bool is_reachable = co_await owner_responds(*call, incoming);
-        monitor_.report_call(failed, is_reachable ? "" : peer, cause);
+        const bool is_faulty = co_await is_unresponsive(*call, incoming);
+        monitor_.report_call(failed, is_faulty ? peer : "", cause);
         throw std::runtime_error("failed to forward the request to " + peer + ": " + cause);
       }
       co_await sleep_for(std::chrono::milliseconds(5 << std::min(failures, 6)));

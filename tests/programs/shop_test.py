@@ -181,6 +181,18 @@ class Shop(unittest.TestCase):
         self.assertNotIn('calls to member "shop-2"', self.shops.log("shop-1"))
         self.assertCountEqual(received, ["GET", "OPTIONS"])
 
+    def test_a_read_that_has_waited_longer_than_the_retry_time_follows_its_key(self):
+        self.restart("shop-1", FORWARD_TIMEOUT_MS="3600000")
+        tenant = self.tenant_of("shop-2")
+
+        def hold(request):
+            time.sleep(10.5)
+            self.shops.running["shop-2"].terminate()
+            time.sleep(PATIENCE)
+
+        self.replace_with_a_fake("shop-2", hold)
+        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
+
     def test_haproxy_removes_the_forwarding_header_and_does_not_retry_a_write(self):
         tenant, headers = self.tenant_of("shop-2"), []
         self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
