@@ -1,14 +1,6 @@
 // Forwards HTTP requests and streams to the owner of their key, without blocking a thread. To use
-// it, copy it together with notifier.hpp and the HTTP server. It follows these rules:
-//
-//   - A request counts its hops, so that members with different rings can't form a loop.
-//   - A request is retried only if it has not been sent, or if it is a GET. Even a PUT is not safe,
-//     because a paused owner could apply the first attempt after the client's next write.
-//   - The owner's response is never retried, so an overloaded owner gets no additional load. An
-//     error from a proxy, such as a sidecar's 503, counts as a connection that broke after sending.
-//   - A pooled connection belongs to one run of a peer's process, and is not used after a restart.
-//   - When the owner changes, a GET goes to the new owner and a stream closes, even if the former
-//     owner hangs. A write that has been sent waits for its response.
+// it, copy it together with notifier.hpp and the HTTP server. It follows the rules under "Route and
+// forward" in guide/sharding.md.
 #pragma once
 
 #include <algorithm>

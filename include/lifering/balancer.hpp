@@ -1,9 +1,9 @@
-// Evens out the members' load by moving hot tenants to less busy members, and by spreading the
-// largest tenants over several members. A tenant is any key that you route by. Link
+// Evens out the members' load by moving hot tenants to less busy members, and optionally by
+// spreading the largest tenants over several members. A tenant is any key that you route by. Link
 // `lifering::balancer`.
 //
 //     // On every member that serves requests:
-//     lifering::balancer balancer(cluster, {.max_width = 8});
+//     lifering::balancer balancer(cluster);
 //     balancer.count(tenant);  // For each request.
 //
 //     // Wherever requests are routed. No balancer is needed there.

@@ -82,7 +82,7 @@ def lost_updates(history, timeline, excuses):
 
 
 def wrong_ledgers(history):
-    """shop.md: "An acknowledged write is applied exactly once", and a failed one at most once. No fault excuses a breach."""
+    """sharding.md: the database contains "every acknowledged write once, and no write twice". No fault excuses a breach."""
     acknowledged, sent = collections.defaultdict(dict), collections.Counter(busy=BUSY_CLIENTS - 1)  # Some are still under way.
     for request in (each for each in history if each.verb in (*DEPOSITS, "delete")):
         balances = acknowledged[request.key]  # When each was acknowledged.
@@ -101,7 +101,7 @@ def wrong_ledgers(history):
 
 
 def stale_ledgers(history, excuses):
-    """tutorial.md: a read is stale "never for longer than the expiry". During planned steps, a ledger whose writes are
+    """sharding.md: a read can be stale only "until the object expires". During planned steps, a ledger whose writes are
     routed by the ring is current as soon as its token has settled."""
     deposits = by_key(history, *DEPOSITS)
     for key, reads in by_key(history, "balance").items():
