@@ -190,7 +190,7 @@ TEST_CASE("keys are read through a symbolic link, but never written through one"
   keyring keys;
   REQUIRE(keys.add_file(link));
   keys.add(test_key_text(2));
-  CHECK(keys.check_save().message().find("symbolic link") != std::string::npos);
+  CHECK(keys.check_save().message().find("key manually") != std::string::npos);
   CHECK(keys.save().message().find("symbolic link") != std::string::npos);
   CHECK(load_keys(file.path())->size() == 1);
 }

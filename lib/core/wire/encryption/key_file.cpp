@@ -74,9 +74,9 @@ result<> store_keys(const key_set& from, base::replacement mode) {
   }
   const auto error = base::rewrite_file(path, {text.data(), end}, mode);
   if (error == std::errc::too_many_symbolic_link_levels)
-    return file_error(
-        path,
-        "cannot be replaced because it is a symbolic link; specify the path of the link's target");
+    return file_error(path,
+                      "cannot be replaced because it is a symbolic link, as in a mounted secret; "
+                      "see \"Rotate the encryption key manually\" in the runbook");
   if (error) return file_error(path, "cannot be replaced: " + error.message());
   return {};
 }
