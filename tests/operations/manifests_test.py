@@ -2,7 +2,7 @@
 
     python3 manifests_test.py KUBERNETES_DIRECTORY
 
-No controller runs, so the test makes the pods that a StatefulSet would. pods_test.py runs their processes.
+No controller runs, so the test makes the pods that a controller would. pods_test.py runs their processes.
 """
 import contextlib
 import copy
@@ -29,9 +29,9 @@ def of_kind(objects, kind):
 
 
 def first_pod(objects):
-    (stateful_set,) = of_kind(objects, "StatefulSet")
-    pod = {"apiVersion": "v1", "kind": "Pod", **copy.deepcopy(stateful_set["spec"]["template"])}
-    pod["metadata"]["name"] = stateful_set["metadata"]["name"] + "-0"
+    (workload,) = of_kind(objects, "StatefulSet") + of_kind(objects, "Deployment")
+    pod = {"apiVersion": "v1", "kind": "Pod", **copy.deepcopy(workload["spec"]["template"])}
+    pod["metadata"]["name"] = workload["metadata"]["name"] + "-0"
     return pod
 
 
@@ -70,13 +70,19 @@ class Manifests(unittest.TestCase):
 
     def test_each_stateful_set_can_become_a_deployment_as_the_guide_describes(self):
         self.make_namespace("deployments")
-        for name in WORKLOADS:
+        for name in "kubernetes.yaml", "kubernetes-shop.yaml":
             (workload,) = copy.deepcopy(of_kind(self.objects[name], "StatefulSet"))
             workload["kind"] = "Deployment"
             self.assertIn("unknown field", self.server.create(workload, "deployments")[1])
             del workload["spec"]["serviceName"], workload["spec"]["podManagementPolicy"]
             workload["spec"]["strategy"] = {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}
             self.create(workload, "deployments")
+
+    def test_no_pod_pulls_an_image_that_its_node_has_already(self):
+        self.make_namespace("images")
+        for name in WORKLOADS:
+            created = json.loads(self.server.create(first_pod(self.objects[name]), "images")[1])
+            self.assertEqual(created["spec"]["containers"][0]["imagePullPolicy"], "IfNotPresent", name)
 
     def test_the_server_rejects_an_insecure_pod_and_a_misspelled_field(self):
         self.make_namespace("wrong")

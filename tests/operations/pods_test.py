@@ -1,4 +1,4 @@
-"""Runs the pods of a manifest of examples/deploy as processes, and replaces one as a rollout does.
+"""Runs the pods of a manifest of examples/deploy as processes, and replaces one as a StatefulSet's rollout does.
 
 Each has the manifest's command, arguments, environment and user, a separate network with the NetworkPolicy as its firewall, the key
 behind a secret's symbolic links, and the kubelet's resolv.conf. It needs root.
@@ -39,11 +39,11 @@ class Workload:
 
     def __init__(self, cleanup, manifest, root):
         objects = servers.read_manifest(manifest)
-        (stateful_set,) = (each for each in objects if each["kind"] == "StatefulSet")
+        (controller,) = (each for each in objects if each["kind"] in ("StatefulSet", "Deployment"))
         (self.policy,) = (each["spec"] for each in objects if each["kind"] == "NetworkPolicy")
         self.services = {each["metadata"]["name"]: each["spec"] for each in objects if each["kind"] == "Service"}
-        self.names = [f"{stateful_set['metadata']['name']}-{number}" for number in range(stateful_set["spec"]["replicas"])]
-        template = stateful_set["spec"]["template"]
+        self.names = [f"{controller['metadata']['name']}-{number}" for number in range(controller["spec"]["replicas"])]
+        template = controller["spec"]["template"]
         self.labels, self.spec = template["metadata"]["labels"], template["spec"]
         (self.container,) = self.spec["containers"]
         self.cleanup, self.root, self.pods, self.numbers = cleanup, root, {}, itertools.count(1)
