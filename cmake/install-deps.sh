@@ -7,6 +7,7 @@
 #   cmake/install-deps.sh build test all also the dependencies of the full test suite
 #   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all stores
 #   cmake/install-deps.sh release        dependencies of tests/release.sh
+#   cmake/install-deps.sh kubernetes     dependencies of tests/kubernetes
 #
 # With --check, the script installs nothing, and fails if a package is missing.
 # If you installed the dependencies in another way, set LIFERING_DEPS=present to skip the check and the installation.
@@ -32,6 +33,10 @@ packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
 release=(
   buildah clang-tidy curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
 )
+# Docker's containerd.io contains runc too. Installing Debian's packages would remove it.
+kubernetes=(
+  buildah catatonit conntrack 'containerd|containerd.io' containernetworking-plugins libpq-dev openssl postgresql python3 'runc|containerd.io'
+)
 
 # The groups `core`, `build` and `test` by the names of Fedora, and of RHEL with EPEL.
 core_for_dnf=(
@@ -55,8 +60,9 @@ for group in "$@"; do
     all) wanted+=("${all[@]}") ;;
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
+    kubernetes) wanted+=("${kubernetes[@]}") ;;
     *)
-      log "unknown package group '$group': expected 'core', 'build', 'test', 'all', 'package' or 'release'."
+      log "unknown package group '$group': expected 'core', 'build', 'test', 'all', 'package', 'release' or 'kubernetes'."
       exit 2
       ;;
   esac
