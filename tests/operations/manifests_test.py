@@ -115,6 +115,13 @@ class Manifests(unittest.TestCase):
         for name in WORKLOADS:
             self.assertRegex(json.dumps(first_pod(self.objects[name])), "(?i)no.serve.alone|bootstrap.expect", name)
 
+    def test_the_seeds_are_a_headless_service_and_one_whose_address_never_changes(self):
+        for name in WORKLOADS:
+            seeds = re.findall(r'(?:--join=|"LIFERING_JOIN", "value": ")([^"]+)', json.dumps(first_pod(self.objects[name])))
+            addresses = {each["metadata"]["name"]: each["spec"].get("clusterIP", "assigned")
+                         for each in of_kind(self.objects[name], "Service") if each["spec"].get("publishNotReadyAddresses")}
+            self.assertEqual([addresses[seed] for seed in ",".join(seeds).split(",")], ["None", "assigned"], name)
+
     def test_traffic_between_members_bypasses_a_service_mesh(self):
         for name in WORKLOADS:
             pod = first_pod(self.objects[name])

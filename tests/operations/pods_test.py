@@ -78,9 +78,8 @@ class Workload:
                 run(f"mount --rbind {source} {self.root}/{target}")
 
     def addresses_of(self, full_name):
-        """Knows only the full names of the headless Services that publish their pods before they are ready."""
-        known = [f"{name}.{NAMESPACE}.svc.cluster.local" for name, spec in self.services.items()
-                 if spec.get("clusterIP") == "None" and spec.get("publishNotReadyAddresses")]
+        """Knows only the full names of the Services that publish their pods before they are ready, and treats all as headless."""
+        known = [f"{name}.{NAMESPACE}.svc.cluster.local" for name, spec in self.services.items() if spec.get("publishNotReadyAddresses")]
         return [pod.ip for pod in list(self.pods.values())] if full_name in known else None
 
     def firewall(self):
@@ -95,7 +94,7 @@ class Workload:
                 "iif lo accept\nct state established,related accept\n" + rules + "}\n}\n")
 
     def client_port(self):
-        (service,) = (spec for spec in self.services.values() if "clusterIP" not in spec)
+        (service,) = (spec for spec in self.services.values() if "publishNotReadyAddresses" not in spec)
         return service["ports"][0]["port"]
 
 
