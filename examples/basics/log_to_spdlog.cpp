@@ -24,5 +24,6 @@ int main() {
   options.level = lifering::log_level::info;
   options.log = log_to(logger);
   lifering::cluster cluster(options);
-  cluster.start().leave().or_throw();
+  cluster.start().serve();
+  cluster.leave().or_throw();
 }

@@ -965,7 +965,7 @@ TEST_CASE("serve() reports readiness, and completes the running calls after the 
                    });
     return ended_well.get() && status.SerializeAsString() == "\x08\x01";
   };
-  all.b.cluster.drain();
+  lifering::extension(all.b.cluster).stay_joining();
   auto served = std::async(std::launch::async, [&] { return all.b.router.serve(*all.b.server); });
   CHECK(eventually([&] { return all.b.cluster.readiness() && is_serving(); }));
   all.b.cluster.drain();

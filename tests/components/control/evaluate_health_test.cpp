@@ -74,7 +74,7 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
        "b unhealthy c stalled d stalled "},
       {[](evidence& e) { e.report("bcd", "-", "x"), e.members[1].phase = lifering::member_phase::draining; },
        R"("c" and "d" are reported unhealthy by their applications, and have not released their keys.)",
-       unhealthy + R"("c" and "d" are reported unhealthy by their applications, and have not released their keys; "b" is reported unhealthy by its application, and has released its keys.)",
+       unhealthy + R"("c" and "d" are reported unhealthy by their applications, and have not released their keys; "b" is reported unhealthy by its application, and has released its keys. Not serving: "b" (draining).)",
        "b unhealthy c unhealthy d unhealthy "},
       {[](evidence& e) { e.results.with_other_key = {*lifering::endpoint::parse("10.0.0.9:1")}; },
        "The cluster is split by an encryption key mismatch.",

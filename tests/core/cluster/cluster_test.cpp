@@ -243,8 +243,8 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
   {
     cluster member(options);
     member.on_event([](const lifering::event&) { throw std::runtime_error("on purpose"); });
-    member.start().serve();
-    CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 3; }));
+    member.start();  // It reports its connectivity and its readiness.
+    CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 2; }));
     CHECK(eventually([&] { return lines > 1; }));
   }
   CHECK_FALSE(overlapped);

@@ -80,7 +80,7 @@ TEST_CASE("a listener receives only the event type of its parameter, until it is
     CHECK(stat(member, "callbacks_thrown") == 0);
   }
   outliving.remove();
-  CHECK(seen == std::vector<std::string>{"ring", "alone", "updated"});
+  CHECK(seen == std::vector<std::string>{"alone", "updated", "ring", "updated"});
 }
 
 TEST_CASE("every value can be written to a stream", "[first use]") {

@@ -207,7 +207,7 @@ TEST_CASE("if begin_leave() is called before start(), no peer learns of the memb
   event_recorder seen;
   cluster seed(member_options("seed"));
   seen.attach(seed);
-  cluster member(service_options("a", seeds_of(start_serving(seed))));
+  cluster member(service_options("a", seeds_of(seed.start())));
   std::future<result<>> ended;
   member.wait_for_termination(into(ended));
   member.begin_leave();
