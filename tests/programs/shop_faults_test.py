@@ -8,7 +8,7 @@ date within the expiry, plus half a second for the reload. It prints the table o
 
 A write repairs a stale cart, so each customer writes only briefly, and is then only read for twice the expiry. A few customers of
 one member write all the time, which gives the balancer something to move. One customer has several clients that never pause,
-and slow commits. The rows of others are deleted behind their owners, and must not come back.
+and slow queries. The rows of others are deleted behind their owners, and must not come back.
 """
 import asyncio
 import collections
@@ -25,7 +25,7 @@ from time import monotonic as now
 
 from shops import PATIENCE, Shops, eventually
 import namespaces
-from servers import freeze
+from servers import Relay, freeze
 
 EXPIRY, CLOCK_RESOLUTION = 10, 0.01
 IS_QUIET = "--quiet-machine" in sys.argv
@@ -99,7 +99,7 @@ class Clients:
         streams = [asyncio.create_task(self.follow(customer)) for customer in self.events]
         async with asyncio.TaskGroup() as tasks:
             working, readers = tasks.create_task(asyncio.to_thread(work)), itertools.cycle(CUSTOMERS)
-            for client in [self.write_after_deletions] + 8 * [self.write_without_pause]:
+            for client in [self.write_after_deletions] + 32 * [self.write_without_pause]:
                 tasks.create_task(client(working))
             while not working.done():
                 writer = CUSTOMERS[int(now() / (2 * EXPIRY) % 1 * len(CUSTOMERS)) - random.randrange(4)]
@@ -149,8 +149,11 @@ def check_that_the_checks_can_fail():
 
 
 def main(shops, hosts):
+    relay = Relay(shops, f"{shops.database.directory}/.s.PGSQL.5432", at=(namespaces.NODE, 0))
+    relay.delays_at = b"busy"  # Without a round trip for each load, a former owner would win enough races.
+    shops.variables["DATABASE"] = shops.database.address_in(namespaces.NODE, relay.port)
     shops.launch("shop-1", "shop-2", "shop-3")
-    shops.before_each_update("IF NEW.customer = 'busy' THEN PERFORM pg_sleep(0.02); END IF")
+    shops.before_each_update("IF NEW.customer = 'busy' THEN PERFORM pg_sleep(0.01); END IF")
     clients, periods = Clients(shops), []
 
     def launch(*names):

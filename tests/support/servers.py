@@ -106,6 +106,7 @@ class Relay:
         self.server, self.is_thawed = server, threading.Event()
         self.drops_next_response = False  # If set, the connection is closed in place of that response.
         self.freezes_at = None  # If set, the relay freezes when it receives these bytes, and holds them back.
+        self.delays_at = None  # If set, whatever contains these bytes is delayed by 10 ms.
         self.is_thawed.set()
         listener = cleanup.enter_context(socket.create_server(at))
         self.port = listener.getsockname()[1]
@@ -129,6 +130,8 @@ class Relay:
             while data := source.recv(65536):
                 if self.freezes_at is not None and self.freezes_at in data:
                     self.freeze(True)
+                if self.delays_at is not None and self.delays_at in data:
+                    time.sleep(0.01)
                 self.is_thawed.wait()
                 if is_response and self.drops_next_response:
                     self.drops_next_response = False
