@@ -139,7 +139,7 @@ class Shop(unittest.TestCase):
         self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
         tenant, (first, *waiting) = self.tenant_of("shop-2"), [self.connect("shop-2") for _ in range(10)]
         database.query("ALTER TABLE cart_items ADD writer text DEFAULT current_setting('application_name')")
-        relay.freezes_at = b"WITH updated"
+        relay.freezes_at = b"WITH checked"
         self.send(first, "POST", "/cart/anvil", tenant)
         eventually(lambda: not relay.is_thawed.is_set())
         for number, connection in enumerate(waiting):
@@ -237,7 +237,7 @@ class Shop(unittest.TestCase):
         relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
         self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
         tenant, connection = self.tenant_of("shop-2"), self.connect()
-        relay.freezes_at = b"WITH updated"
+        relay.freezes_at = b"WITH checked"
         self.send(connection, "POST", "/cart/anvil", tenant)
         eventually(lambda: not relay.is_thawed.is_set())
         relay.freezes_at, relay.drops_next_response = None, True
