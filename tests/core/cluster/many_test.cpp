@@ -95,7 +95,7 @@ TEST_CASE("hundreds of members that join one seed concurrently all see each othe
               << took.count() << " s\n";
     std::this_thread::sleep_for(3s);  // A false failure from the mass join would show by now.
     CHECK(all.joined() == count * (count - 1));
-    CHECK(all.others() == 0);
+    CHECK(all.others() == count);  // Each member reports that it has begun to serve.
   }
   CHECK(took < bound);
 }
