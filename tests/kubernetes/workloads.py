@@ -115,12 +115,13 @@ class Workload:
     def run_client(self, client):
         """Sends up to ten requests a second to the Service, alternating between reads and writes, and never retries."""
         for turn in itertools.count():
+            began = time.monotonic()
             try:
                 self.send(client, key=f"client-{client}-{turn % 25}", is_write=turn % 2)
                 self.successes_in_a_row[client] += 1
             except NETWORK_ERRORS as error:
                 self.successes_in_a_row[client] = 0
-                self.count(FAILED, f"client {client}: {error!r}")
+                self.count(FAILED, f"{'write' if turn % 2 else 'read'} of client {client}, after {time.monotonic() - began:.2f} s: {error!r}")
             self.counts["requests"] += 1
             time.sleep(0.1)
 
