@@ -191,12 +191,14 @@ class Shop(Workload):
 
 
 class Cache(Workload):
-    MEMORY_MIB = 32  # The manifest's size would only take longer to fill and to move.
+    # An eighth of the manifest's memory and shards. With all shards, a handoff on an overloaded machine delays writes until they time out.
+    MEMORY_MIB, SEGMENT_BITS = 32, 11
     VALUE = "x" * 10_000
 
     def __init__(self):
         super().__init__("deployment", "lifering-cache", "kubernetes-cache.yaml")
-        self.manifest.write_text(re.sub(r"--memory=\d+", f"--memory={self.MEMORY_MIB}", self.manifest.read_text()))
+        arguments = rf"\1--memory={self.MEMORY_MIB}\1--segment-bits={self.SEGMENT_BITS}"
+        self.manifest.write_text(re.sub(r"(\n +- )--memory=\d+", arguments, self.manifest.read_text()))
         self.keys = []
 
     def call(self, requests):
