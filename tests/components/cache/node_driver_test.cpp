@@ -35,7 +35,7 @@ using lifering_test::wait_for;
 using lifering_test::write_key;
 
 struct started_member : cluster {
-  explicit started_member(const options& given) : cluster(given) { start(); }
+  explicit started_member(const options& given) : cluster(given) { start().serve(); }
 };
 
 struct member_with_node {

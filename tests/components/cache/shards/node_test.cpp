@@ -181,9 +181,15 @@ TEST_CASE(
 TEST_CASE("a node doesn't bootstrap a new cache while a connected seed has yet to respond") {
   asio::io_context io;
   asio::ip::tcp::acceptor slow_seed(io, {asio::ip::address_v4::loopback(), 0});
-  joined_member member("new", nullptr);
   const std::string seed = "127.0.0.1:" + std::to_string(slow_seed.local_endpoint().port());
-  CHECK(!member.join({seed}, std::chrono::milliseconds{300}));
+  lifering::cluster member({.name = "new",
+                            .cluster = "shards",
+                            .bind = "127.0.0.1:0",
+                            .seeds = {seed},
+                            .placement = few_segments,
+                            .level = lifering::log_level::off});
+  member.start().serve();
+  CHECK(!member.join({}, std::chrono::milliseconds{300}));
   auto connection = slow_seed.accept();
   REQUIRE(eventually([&] {
     return std::ranges::any_of(lifering::monitor(member).stats(), [](const auto& each) {
