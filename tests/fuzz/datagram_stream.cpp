@@ -59,7 +59,7 @@ void run(bytes_view input) {
   options.protocol.timing.stream_timeout = std::chrono::minutes(10);
   const auto member = std::make_shared<net::driver>(context.get_executor(), options, [](auto) {});
   LIFERING_CHECK(!member->open());
-  member->start().serve();
+  member->start();
 
   const auto peer = endpoint::v4({10, 0, 0, 2}, 7946);
   std::vector<std::uint8_t> greeting;
