@@ -224,6 +224,9 @@ class Cache(Workload):
         self.store(self.keys)
 
     def check_data(self):
-        lost = [key for key, response in zip(self.keys, self.call(f"mg {key}" for key in self.keys)) if response == "EN"]
+        lost = self.keys
+        for _ in range(2):  # The server also reports a miss if a peer is too slow, so each miss is confirmed.
+            time.sleep(1 if lost else 0)
+            lost = [key for key, response in zip(lost, self.call(f"mg {key}" for key in lost)) if response == "EN"]
         self.counts[LOST] += len(lost)
         self.store(lost)
