@@ -242,7 +242,8 @@ struct caller {
       act(*member);
       done.set_value();
     };
-    if (where == call_site::in_event) member->on_event([once](const event&) { once(); });
+    if (where == call_site::in_event)
+      member->on_event([once](const lifering::ring_event&) { once(); });
     if (where == call_site::in_message) {
       messenger(*member).on_message([once](const lifering::message&) { once(); });
     }
@@ -318,7 +319,7 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
       member.reset();
       gone.set_value();
     });
-    member->start().serve();
+    member->start();
     REQUIRE(gone.get_future().wait_for(patience) == std::future_status::ready);
   }
 }
