@@ -6,6 +6,7 @@
 #include <poll.h>
 
 #include <chrono>
+#include <cstdlib>
 #include <iostream>
 #include <memory>
 #include <mutex>
@@ -26,9 +27,10 @@ class postgres {
       : address_(std::move(address)),
         network_timeout_ms_(std::to_string(network_timeout.count())) {}
 
-  /// Runs a statement as one transaction, and blocks meanwhile. Throws std::runtime_error if it
-  /// fails or its outcome is unknown. A retry would be wrong: a conditional write would conflict
-  /// with its own first attempt, and the caller would then apply it again.
+  /// Runs a statement as one transaction, and blocks meanwhile. Returns the rows that it selects or
+  /// changes; without RETURNING, the latter have no columns. Throws std::runtime_error if it fails
+  /// or its outcome is unknown. A retry would be wrong: a conditional write would conflict with its
+  /// own first attempt, and the caller would then apply it again.
   rows query(const char* statement, const std::vector<std::string>& parameters) {
     std::vector<const char*> values;
     for (const std::string& parameter : parameters)
@@ -43,6 +45,7 @@ class postgres {
       for (int column = 0; column < PQnfields(result.get()); ++column)
         found.back().emplace_back(PQgetvalue(result.get(), row, column));
     }
+    if (found.empty()) found.resize(std::strtoul(PQcmdTuples(result.get()), nullptr, 10));
     const std::lock_guard lock(mutex_);
     idle_.push_back(std::move(link));
     return found;
