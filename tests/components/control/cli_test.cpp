@@ -118,10 +118,15 @@ TEST_CASE("lifering uses the only live control socket, and fails if there are se
 TEST_CASE("the agent and its control address print a member in the same form") {
   const scratch_directory directory;
   agent only("a", {}, {"--control", directory / "a.sock", "--named-service", "http=h:80"});
-  only.run_command("members");
+  // The incarnation increases just after the member has begun to serve.
+  REQUIRE(eventually(
+      [&] { return only.run_command("members")["members"][0]["incarnation"].number() == 2; }));
   const std::string start = R"({"members":[)";
   const auto line = only.child().wait_for_line(
-      [&](const std::string& each) { return each.starts_with(start); }, agent_patience);
+      [&](const std::string& each) {
+        return each.starts_with(start) && each.find(R"("incarnation":2)") != std::string::npos;
+      },
+      agent_patience);
   // The control address appends more fields, so the member's closing brace is omitted.
   const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
   CHECK_THAT(fields, ContainsSubstring(R"("weight":1,)") &&
