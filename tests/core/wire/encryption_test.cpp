@@ -129,7 +129,7 @@ TEST_CASE("an encrypted packet is rejected if it is modified, truncated or exten
 }
 
 TEST_CASE(
-    "a key mismatch notice carries the cluster's age in cleartext, and never decodes as a packet",
+    "a key mismatch notice carries the sender's rank in cleartext, and never decodes as a packet",
     "[wire][encryption]") {
   node sender(GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require),
               {1});
