@@ -25,7 +25,7 @@ namespace asio = boost::asio;
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
-#include "support/start_serving.hpp"
+#include "support/members.hpp"
 
 using namespace std::chrono_literals;
 using lifering::monitor;

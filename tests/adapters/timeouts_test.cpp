@@ -15,9 +15,9 @@
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/members.hpp"
 #include "support/own_host.hpp"
 #include "support/scratch.hpp"
-#include "support/start_serving.hpp"
 
 namespace {
 

@@ -16,7 +16,7 @@
 #include "balancer/machine.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
-#include "support/start_serving.hpp"
+#include "support/members.hpp"
 #include "support/thrown_by.hpp"
 
 namespace balancer_test {

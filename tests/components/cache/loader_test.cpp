@@ -15,10 +15,9 @@
 
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
-#include "support/all_joined.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
-#include "support/start_serving.hpp"
+#include "support/members.hpp"
 
 namespace lifering_test {
 namespace {

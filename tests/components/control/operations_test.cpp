@@ -11,9 +11,9 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_response.hpp"
-#include "support/all_joined.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
+#include "support/members.hpp"
 #include "support/scratch.hpp"
 
 using namespace lifering_test;

@@ -15,8 +15,8 @@
 #include "support.hpp"
 #include "support/freezer.hpp"
 #include "support/log_recorder.hpp"
+#include "support/members.hpp"
 #include "support/sanitized.hpp"
-#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace {

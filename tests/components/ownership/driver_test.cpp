@@ -12,7 +12,7 @@
 #include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
-#include "support/start_serving.hpp"
+#include "support/members.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::holders::driver {

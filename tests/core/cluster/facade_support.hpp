@@ -21,9 +21,9 @@
 
 #include "support/eventually.hpp"
 #include "support/freezer.hpp"
+#include "support/members.hpp"
 #include "support/own_host.hpp"
 #include "support/sanitized.hpp"
-#include "support/start_serving.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test {

@@ -17,8 +17,8 @@
 #include "cluster/test_hooks.hpp"
 #include "support/catch.hpp"
 #include "support/log_recorder.hpp"
+#include "support/members.hpp"
 #include "support/scratch.hpp"
-#include "support/start_serving.hpp"
 
 namespace routing_test {
 namespace {
