@@ -191,14 +191,12 @@ class Shop(Workload):
 
 
 class Cache(Workload):
-    # An eighth of the manifest's memory and shards. With all shards, a handoff on an overloaded machine delays writes until they time out.
-    MEMORY_MIB, SEGMENT_BITS = 32, 11
+    MEMORY_MIB = 32  # An eighth of the manifest's memory, so that the cache fills quickly.
     VALUE = "x" * 10_000
 
     def __init__(self):
         super().__init__("deployment", "lifering-cache", "kubernetes-cache.yaml")
-        arguments = rf"\1--memory={self.MEMORY_MIB}\1--segment-bits={self.SEGMENT_BITS}"
-        self.manifest.write_text(re.sub(r"(\n +- )--memory=\d+", arguments, self.manifest.read_text()))
+        self.manifest.write_text(re.sub(r"- --memory=\d+", f"- --memory={self.MEMORY_MIB}", self.manifest.read_text()))
         self.keys = []
 
     def call(self, requests):
