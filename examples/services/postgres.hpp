@@ -5,6 +5,7 @@
 #include <libpq-fe.h>
 #include <poll.h>
 
+#include <atomic>
 #include <chrono>
 #include <cstdlib>
 #include <iostream>
@@ -21,11 +22,12 @@ class postgres {
   using rows = std::vector<std::vector<std::string>>;
 
   /// Takes a libpq connection string, such as "host=db dbname=shop". Connects when needed. A call
-  /// fails if the server's host acknowledges no packet for `network_timeout`.
+  /// fails if the server's host acknowledges no packet for `network_timeout`, or if the server is
+  /// silent for 2 s longer.
   explicit postgres(std::string address,
                     std::chrono::milliseconds network_timeout = std::chrono::seconds(4))
       : address_(std::move(address)),
-        network_timeout_ms_(std::to_string(network_timeout.count())) {}
+        network_timeout_ms_(static_cast<int>(network_timeout.count())) {}
 
   /// Runs a statement as one transaction, and blocks meanwhile. Returns the rows that it selects or
   /// changes; without RETURNING, the latter have no columns. Throws std::runtime_error if it fails
@@ -38,6 +40,7 @@ class postgres {
     connection link = take_idle();
     if (!link) link = connect();
     const result_ptr result = execute(link, statement, values);
+    is_connected_ = true;
 
     rows found;
     for (int row = 0; row < PQntuples(result.get()); ++row) {
@@ -51,8 +54,11 @@ class postgres {
     return found;
   }
 
-  /// Whether the server responds, and would accept writes to these tables, such as "{a,b}". Logs
-  /// the reason if not. The query takes no locks on the tables, so a busy database passes.
+  /// Whether a statement has succeeded, and no attempt to connect has failed since.
+  bool is_connected() const { return is_connected_; }
+
+  /// Whether the server responds, and permits writes to these tables, such as "{a,b}". Logs the
+  /// reason if not. It locks and writes nothing, so it passes even if commits are slow or hang.
   bool can_write_to(const std::string& tables) try {
     const rows denied = query(
         "SELECT t FROM unnest($1::regclass[]) t, unnest('{select,insert,update}'::text[]) p "
@@ -73,9 +79,9 @@ class postgres {
 
   /// Like PQexecParams(), but with a timeout. The server's own timeout can't help if the server
   /// hangs, or if a commit waits for a standby.
-  static result_ptr execute(const connection& link, const char* statement,
-                            const std::vector<const char*>& values = {}) {
-    constexpr int timeout_ms = 6000;
+  result_ptr execute(const connection& link, const char* statement,
+                     const std::vector<const char*>& values = {}) const {
+    const int timeout_ms = network_timeout_ms_ + 2000;
     if (PQsendQueryParams(link.get(), statement, static_cast<int>(values.size()), nullptr,
                           values.data(), nullptr, nullptr, 0) == 0)
       fail(link);
@@ -116,19 +122,23 @@ class postgres {
   }
 
   /// Without these timeouts, a locked row or an unreachable server would block a call for minutes.
-  connection connect() const {
+  connection connect() {
+    const std::string timeout_ms = std::to_string(network_timeout_ms_);
     const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
                                  "keepalives_interval", "dbname",           nullptr};
-    const char* const values[] = {"5",    network_timeout_ms_.c_str(), "2", "1", address_.c_str(),
-                                  nullptr};
+    const char* const values[] = {"5", timeout_ms.c_str(), "2", "1", address_.c_str(), nullptr};
     connection link(PQconnectdbParams(names, values, 1), PQfinish);
-    if (PQstatus(link.get()) != CONNECTION_OK) fail(link);
+    if (PQstatus(link.get()) != CONNECTION_OK) {
+      is_connected_ = false;
+      fail(link);
+    }
     execute(link, "SET statement_timeout = '5s'");
     return link;
   }
 
   const std::string address_;
-  const std::string network_timeout_ms_;
+  const int network_timeout_ms_;
+  std::atomic<bool> is_connected_ = false;
   std::mutex mutex_;
   std::vector<connection> idle_;
 };

@@ -218,6 +218,21 @@ class Shop(unittest.TestCase):
         database.query("ALTER USER clerk RESET ALL")
         shops.wait_for_one_ring()
 
+    def test_a_member_drains_while_only_its_health_check_has_a_connection(self):
+        shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
+        add_anvil = lambda: self.exchange(self.connect(), "POST", "/cart/anvil", tenant)[0]
+        database.query("CREATE USER clerk SUPERUSER")
+        self.restart("shop-2", DATABASE=database.address_in(database.directory, user="clerk"))
+        shops.wait_for_one_ring()
+        database.query("ALTER USER clerk NOLOGIN")
+        database.query("SELECT pg_terminate_backend(pid) FROM "  # The oldest connection is that of the health check.
+                       "(SELECT pid FROM pg_stat_activity WHERE usename = 'clerk' ORDER BY backend_start OFFSET 1) pool")
+        eventually(lambda: add_anvil() == 503)
+        eventually(lambda: shops.metric("shop-1", "ring_nodes") == 2)
+        self.assertEqual(add_anvil(), 200)
+        database.query("ALTER USER clerk LOGIN")
+        shops.wait_for_one_ring()
+
     def test_a_busy_connection_pool_is_no_fault_and_a_database_outage_leaves_an_owner(self):
         shops, tenants = self.shops, list(itertools.islice(self.shops.customers_of("shop-2"), 16))
         busy = threading.Thread(target=shops.database.query, args=["LOCK carts; SELECT pg_sleep(8)"])
