@@ -16,10 +16,10 @@ import time
 import unittest
 
 from shops import HOSTS, PATIENCE, Shops, eventually
-from proxies import Haproxy, fetch, skip_without
+from proxies import Haproxy, Nginx, fetch, skip_without
 from servers import Relay, freeze, unread_bytes_at
 
-skip_without("haproxy", "wrk")
+skip_without("haproxy", "wrk", *Nginx.needs)
 
 
 class Shop(unittest.TestCase):
@@ -193,13 +193,14 @@ class Shop(unittest.TestCase):
         self.replace_with_a_fake("shop-2", hold)
         self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
 
-    def test_haproxy_removes_the_forwarding_header_and_does_not_retry_a_write(self):
+    def test_the_proxies_remove_the_forwarding_header_and_do_not_retry_a_write(self):
         tenant, headers = self.tenant_of("shop-2"), []
         self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
-        proxy = self.enterContext(Haproxy([f"{HOSTS['shop-1']}:7947"], token=""))
-        eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
-        self.assertEqual(fetch(proxy.address, "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"})[0], 502)
-        self.assertEqual(headers, [None])
+        for kind in Haproxy, Nginx:
+            with kind([f"{HOSTS['shop-1']}:7947"], token="") as proxy:
+                eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
+                self.assertEqual(fetch(proxy.address, "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"})[0], 502)
+        self.assertEqual(headers, [None, None])
 
     def test_a_member_serves_only_while_it_can_use_its_tables(self):
         shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
