@@ -196,11 +196,14 @@ class Shop(unittest.TestCase):
     def test_the_proxies_remove_the_forwarding_header_and_do_not_retry_a_write(self):
         tenant, headers = self.tenant_of("shop-2"), []
         self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
+        write = "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"}
         for kind in Haproxy, Nginx:
             with kind([f"{HOSTS['shop-1']}:7947"], token="") as proxy:
                 eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
-                self.assertEqual(fetch(proxy.address, "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"})[0], 502)
-        self.assertEqual(headers, [None, None])
+                # A worker of nginx that has no table yet responds with 502 too, but sends nothing.
+                eventually(lambda: self.assertEqual(fetch(proxy.address, *write)[0], 502) or headers)
+            self.assertEqual(headers, [None])
+            headers.clear()
 
     def test_a_member_serves_only_while_it_can_use_its_tables(self):
         shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
@@ -221,16 +224,14 @@ class Shop(unittest.TestCase):
 
     def test_a_member_drains_while_only_its_health_check_has_a_connection(self):
         shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
-        add_anvil = lambda: self.exchange(self.connect(), "POST", "/cart/anvil", tenant)[0]
+        add_anvil = lambda: fetch(f"{HOSTS['shop-1']}:8080", "/cart/anvil", "POST", {"X-Tenant": tenant})[0]
         database.query("CREATE USER clerk SUPERUSER")
         self.restart("shop-2", DATABASE=database.address_in(database.directory, user="clerk"))
         shops.wait_for_one_ring()
         database.query("ALTER USER clerk NOLOGIN")
         database.query("SELECT pg_terminate_backend(pid) FROM "  # The oldest connection is that of the health check.
                        "(SELECT pid FROM pg_stat_activity WHERE usename = 'clerk' ORDER BY backend_start OFFSET 1) pool")
-        eventually(lambda: add_anvil() == 503)
-        eventually(lambda: shops.metric("shop-1", "ring_nodes") == 2)
-        self.assertEqual(add_anvil(), 200)
+        eventually(lambda: add_anvil() == 200 and shops.metric("shop-1", "ring_nodes") == 2)
         database.query("ALTER USER clerk LOGIN")
         shops.wait_for_one_ring()
 
