@@ -107,7 +107,11 @@ TEST_CASE("restarted members with a peers file find each other while their seeds
   all.clear();
   for (const std::size_t host : {2u, 3u, 4u})
     all.push_back(start(host));
-  check_agreement_within(all, 3, seconds(10));
+  const auto begin = process::clock::now();
+  for (const auto& each : all)
+    CHECK(eventually([&] { return each->member_count() == 3; }));
+  CHECK(process::clock::now() - begin < seconds(10));
+  await_agreement(all, 3);  // They serve only after they have waited 10 s for their seeds.
 }
 
 TEST_CASE("a member that starts before its host has a network joins once the network is up",
