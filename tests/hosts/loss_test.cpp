@@ -33,14 +33,16 @@ double unix_seconds() {
 }
 
 /// Starts all agents concurrently, each from a separate thread, with the first as their seed. Their
-/// events are read afterwards, so that queries don't take CPU time from the joins.
+/// events are read afterwards, so that queries don't take CPU time from the joins. Their rings
+/// are small, because sixty default rings built at once can starve an agent for seconds.
 agents start_all(const network& net) {
   std::vector<std::future<std::unique_ptr<agent>>> starts;
   for (std::size_t i = 0; i < members; ++i) {
     starts.push_back(std::async(std::launch::async, [&net, i] {
       return std::make_unique<agent>(
           'n' + std::to_string(i), i == 0 ? words{} : words{address(net, 0)},
-          words{"--profile", "lan", "--quit-on-eof"}, address(net, i), net.at(i % hosts));
+          words{"--profile", "lan", "--quit-on-eof", "--segment-bits=12"}, address(net, i),
+          net.at(i % hosts));
     }));
   }
   agents all;

@@ -24,6 +24,7 @@ fi
 for tag in "${tags[@]}"; do
   "$program" "[hosts][$tag]" --durations yes >"$outputs/$tag" 2>&1 &
   running+=($!)
+  sleep 0.5 # Hundreds of agents that start together starve each other, and are rightly declared failed.
 done
 
 failed=0

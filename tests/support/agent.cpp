@@ -46,28 +46,6 @@ bool is_suspicion(const std::string& kind) {
   return kind == "suspected" || kind == "recovered";
 }
 
-/// The member events after the first `since` lines. A peer may or may not see a new process while
-/// that is still `joining`, so the update with which it begins to serve is left out.
-std::vector<json> member_events(const std::string& self, const std::vector<std::string>& lines,
-                                std::size_t since = 0) {
-  std::vector<json> events;
-  std::map<std::string, std::string> phases;
-  for (std::size_t i = 0; i < lines.size(); ++i) {
-    if (lines[i].find("this member is joining") != std::string::npos)
-      phases.emplace(self, "joining");
-    if (is_response(lines[i]) || lines[i].find("\"member\":") == std::string::npos) continue;
-    const json event = json::parse(lines[i]);
-    const std::string phase = event["member"]["phase"].text();
-    // A refutation can show the new phase just before the update does.
-    const bool begins_to_serve =
-        !is_suspicion(event["event"].text()) &&
-        std::exchange(phases[event["member"]["name"].text()], phase) == "joining" &&
-        phase == "serving" && event["event"].text() == "updated" && !event.has("restarted");
-    if (i >= since && !begins_to_serve) events.push_back(event);
-  }
-  return events;
-}
-
 }  // namespace
 
 std::string any_port() {
@@ -115,15 +93,30 @@ std::map<std::string, double> agent::epochs() {
   return result;
 }
 
+const std::map<std::size_t, json>& agent::member_events() {
+  for (const auto& lines = process_->lines(); parsed_lines_ < lines.size(); ++parsed_lines_) {
+    const std::string& line = lines[parsed_lines_];
+    if (line.find("this member is joining") != line.npos) phases_.emplace(name_, "joining");
+    if (is_response(line) || line.find("\"member\":") == line.npos) continue;
+    const json event = json::parse(line);
+    const std::string phase = event["member"]["phase"].text();
+    // A refutation can show the new phase just before the update does.
+    const bool begins_to_serve =
+        !is_suspicion(event["event"].text()) &&
+        std::exchange(phases_[event["member"]["name"].text()], phase) == "joining" &&
+        phase == "serving" && event["event"].text() == "updated" && !event.has("restarted");
+    if (!begins_to_serve) member_events_.emplace(parsed_lines_, event);
+  }
+  return member_events_;
+}
+
 json agent::wait_for_event(const std::string& kind, const std::string& member, std::size_t since) {
   std::optional<json> found;
-  std::size_t searched = 0;
   eventually([&] {
-    const auto lines = process_->lines();
-    if (std::exchange(searched, lines.size()) == lines.size()) return false;
-    for (const json& each : member_events(name_, lines, since))
-      if (!found && each["event"].text() == kind && each["member"]["name"].text() == member)
-        found = each;
+    for (const auto& [line, event] : member_events()) {
+      if (found || line < since) continue;
+      if (event["event"].text() == kind && event["member"]["name"].text() == member) found = event;
+    }
     return found.has_value();
   });
   if (found) return *found;
@@ -136,7 +129,7 @@ json agent::wait_for_event(const std::string& kind, const std::string& member, s
 
 agent::words agent::events_of(const std::string& member) {
   words kinds;
-  for (const json& event : member_events(name_, process_->lines()))
+  for (const auto& [line, event] : member_events())
     if (event["member"]["name"].text() == member) kinds.push_back(event["event"].text());
   return kinds;
 }
@@ -149,7 +142,7 @@ agent::words agent::changes_of(const std::string& member) {
 
 std::map<std::string, agent::words> agent::all_changes() {
   std::map<std::string, words> all;
-  for (const json& event : member_events(name_, process_->lines())) {
+  for (const auto& [line, event] : member_events()) {
     if (is_suspicion(event["event"].text())) continue;
     all[event["member"]["name"].text()].push_back(event["event"].text());
   }

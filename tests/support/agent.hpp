@@ -75,10 +75,18 @@ class agent {
   int exit_code();
 
  private:
+  /// The member events by line number. A peer may or may not see a new process while that is still
+  /// `joining`, so the update with which it begins to serve is left out.
+  const std::map<std::size_t, json>& member_events();
+
   std::string name_;
   bool serves_when_joined_;
   std::unique_ptr<process> process_;
   std::string address_;
+  // Each line is parsed only once, or a test would use more CPU time than all its agents.
+  std::size_t parsed_lines_ = 0;
+  std::map<std::size_t, json> member_events_;
+  std::map<std::string, std::string> phases_;
 };
 
 using agents = std::vector<std::unique_ptr<agent>>;
