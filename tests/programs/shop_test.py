@@ -16,10 +16,10 @@ import time
 import unittest
 
 from shops import HOSTS, PATIENCE, Shops, eventually
-from proxies import Haproxy, Nginx, fetch, skip_without
+from proxies import Haproxy, Nginx, fetch, is_installed, skip_without
 from servers import Relay, freeze, unread_bytes_at
 
-skip_without("haproxy", "wrk", *Nginx.needs)
+skip_without("haproxy", "wrk")
 
 
 class Shop(unittest.TestCase):
@@ -197,7 +197,7 @@ class Shop(unittest.TestCase):
         tenant, headers = self.tenant_of("shop-2"), []
         self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
         write = "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"}
-        for kind in Haproxy, Nginx:
+        for kind in (Haproxy, Nginx) if all(map(is_installed, Nginx.needs)) else (Haproxy,):
             with kind([f"{HOSTS['shop-1']}:7947"], token="") as proxy:
                 eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
                 # A worker of nginx that has no table yet responds with 502 too, but sends nothing.

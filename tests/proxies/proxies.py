@@ -20,13 +20,17 @@ TOKEN = "the-read-token.of+the-test"
 os.environ["PATH"] += ":/usr/sbin"
 
 
+def is_installed(program_or_file):
+    return bool(shutil.which(program_or_file)) or os.path.isfile(program_or_file)
+
+
 def skip_without(*needs):
     """Skips the test unless all these programs or files exist, and Python is recent enough."""
     if sys.version_info < (3, 11):
         print("SKIPPED: the test needs Python 3.11")
         raise SystemExit
     for need in needs:
-        if not shutil.which(need) and not os.path.isfile(need):
+        if not is_installed(need):
             print(f"SKIPPED: {need} is not installed")
             raise SystemExit
 
