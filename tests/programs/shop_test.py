@@ -235,6 +235,17 @@ class Shop(unittest.TestCase):
         database.query("ALTER USER clerk LOGIN")
         shops.wait_for_one_ring()
 
+    def test_a_member_drains_while_its_database_proxy_is_frozen(self):
+        shops, tenant = self.shops, self.tenant_of("shop-2")
+        relay = Relay(shops, f"{shops.database.directory}/.s.PGSQL.5432")
+        self.restart("shop-2", DATABASE=shops.database.address_in("127.0.0.1", relay.port))
+        shops.wait_for_one_ring()
+        relay.freeze(True)
+        eventually(lambda: shops.metric("shop-1", "ring_nodes") == 2)
+        self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant), (200, "version 1\n"))
+        relay.freeze(False)
+        shops.wait_for_one_ring()
+
     def test_a_busy_connection_pool_is_no_fault_and_a_database_outage_leaves_an_owner(self):
         shops, tenants = self.shops, list(itertools.islice(self.shops.customers_of("shop-2"), 16))
         busy = threading.Thread(target=shops.database.query, args=["LOCK carts; SELECT pg_sleep(8)"])
