@@ -9,8 +9,10 @@
 #include <thread>
 #include <vector>
 
+#include "base/system/port.hpp"
 #include "net/loop.hpp"
 #include "support/catch.hpp"
+#include "support/own_host.hpp"
 
 #ifdef __linux__
 
@@ -186,6 +188,28 @@ TEST_CASE("a refused connection ends all connect attempts immediately") {
   REQUIRE(run_until(on.context, [&] { return !on.user->results.empty(); }));
   CHECK(on.user->results == std::vector<std::error_code>{asio::error::connection_refused});
   CHECK(open_attempts() == 0);
+}
+
+TEST_CASE("a member can listen on the source port of an open or recently closed connection") {
+  const bool is_closed = GENERATE(false, true);
+  connect_fixture on;
+  asio::ip::tcp::acceptor listening(on.context, {asio::ip::address_v4::loopback(), 0});
+  auto source = *endpoint::parse(lifering_test::own_host() + ":0");
+  const auto target = endpoint::v4({127, 0, 0, 1}, listening.local_endpoint().port());
+  std::error_code error;
+  on.user->outgoing =
+      tcp_connection::open(asio::make_strand(on.context), source, target, on.pending, error);
+  REQUIRE_FALSE(error);
+  on.user->outgoing->connect(on.user);
+  auto accepted = listening.accept();
+  source.port = accepted.remote_endpoint().port();
+  if (is_closed) {
+    on.user->outgoing->close();  // The side that closes first enters TIME_WAIT.
+    accepted.close();
+  }
+  const auto opened = base::open_port({source, SOCK_STREAM, "", 1});
+  CHECK_FALSE(opened.error());
+  if (opened) ::close(opened->descriptor);
 }
 
 }  // namespace lifering::net

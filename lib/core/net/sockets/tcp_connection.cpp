@@ -16,15 +16,19 @@
 namespace lifering::net {
 namespace {
 
+constexpr int on = 1;
+
 /// Opens a socket that can connect to `to`, and binds it to the source address `from`.
 std::error_code open_client_socket(io::tcp_socket& socket, endpoint from,
                                    const asio::ip::tcp::endpoint& to) {
   std::error_code error = base::open_socket(socket, to.protocol());
+  // The system may pick the port of a restarting member on this host as our source port. Without
+  // this option, that member could not listen until a minute after our connection has ended.
+  if (!error) socket.set_option(io::tcp_socket::reuse_address(true), error);
   if (error || from.is_unspecified()) return error;
   if (from.is_v4() != to.address().is_v4()) return asio::error::address_family_not_supported;
   // With this option, the source port is chosen at connect() rather than at bind(). The port then
   // has to be unique only per destination, so we don't run out of ports.
-  const int on = 1;
   ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
   // Connect from the address that we listen on, since allow lists and firewalls expect that one.
   from.port = 0;
@@ -157,9 +161,8 @@ void tcp_connection::tune_for_pool(std::size_t bytes, std::chrono::milliseconds 
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
                sizeof timeout_ms);
   // Firewalls and NAT gateways forget idle connections, some after only 30 s.
-  constexpr int enabled = 1;
   constexpr int idle_seconds = 20;
-  ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_KEEPALIVE, &enabled, sizeof enabled);
+  ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPIDLE, &idle_seconds,
                sizeof idle_seconds);
 }
