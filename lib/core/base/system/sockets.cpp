@@ -1,6 +1,8 @@
 #include "base/system/sockets.hpp"
 
+#include <fcntl.h>
 #include <pthread.h>
+#include <sys/select.h>
 #include <sys/stat.h>
 
 #include <map>
@@ -13,6 +15,17 @@ namespace {
 ino_t inode_of_socket(int descriptor) {
   struct stat status = {};
   return ::fstat(descriptor, &status) == 0 && S_ISSOCK(status.st_mode) ? status.st_ino : 0;
+}
+
+/// Code that calls select(), such as older versions of cpp-httplib, fails with a descriptor above
+/// 1023. When half of those are taken, our sockets move above that range if the process's limit
+/// allows it, so that thousands of our connections don't break the application.
+int spare_low_descriptors(int descriptor) {
+  if (descriptor < FD_SETSIZE / 2 || descriptor >= FD_SETSIZE) return descriptor;
+  const int moved = ::fcntl(descriptor, F_DUPFD_CLOEXEC, FD_SETSIZE);
+  if (moved < 0) return descriptor;
+  ::close(descriptor);
+  return moved;
 }
 
 /// The list of all sockets that the library has opened in this process, which a forked child
@@ -29,7 +42,7 @@ class socket_list {
 
   int add(auto make) {
     const std::lock_guard lock(mutex_);
-    const int descriptor = make();
+    const int descriptor = spare_low_descriptors(make());
     if (descriptor >= 0) inodes_[descriptor] = inode_of_socket(descriptor);
     return descriptor;
   }
