@@ -109,6 +109,9 @@ endforeach()
 lifering_find_headers(xxhash xxhash.h xxHash::xxhash xxhash::xxhash xxhash)
 lifering_require(LIFERING_COMPAT lifering::compat "xxHash" lifering::xxhash)
 
+lifering_find_headers(Boost boost/beast/http/basic_parser.hpp Boost::beast Boost::headers)
+lifering_require(LIFERING_HTTP lifering::http "the headers of Boost 1.74 or later" lifering::boost)
+
 lifering_find_package(nlohmann_json::nlohmann_json nlohmann_json 3.10)
 lifering_require(LIFERING_CONTROL lifering::control "libmicrohttpd, and nlohmann-json 3.10 or later"
   lifering::microhttpd nlohmann_json::nlohmann_json)

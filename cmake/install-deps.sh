@@ -2,10 +2,10 @@
 # Installs any missing Debian or Ubuntu packages that are required to build or test lifering.
 #
 #   cmake/install-deps.sh core           dependencies of the core, the cache, ownership and the balancer
-#   cmake/install-deps.sh build          dependencies of all libraries except the stores, and of the command-line tools
+#   cmake/install-deps.sh build          dependencies of the command-line tools, and of all libraries except the stores and the HTTP router
 #   cmake/install-deps.sh build test     also the dependencies of the short test suite
 #   cmake/install-deps.sh build test all also the dependencies of the full test suite
-#   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all stores
+#   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all libraries
 #   cmake/install-deps.sh release        dependencies of tests/release.sh
 #   cmake/install-deps.sh kubernetes     dependencies of tests/kubernetes
 #
@@ -29,7 +29,7 @@ all=(
   libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
   python3-yaml
 )
-packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
+packaging=(ccache dpkg-dev file libboost-dev libcurl4-openssl-dev libpq-dev)
 release=(
   buildah clang-tidy curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
 )

@@ -14,6 +14,7 @@ COMPONENTS = {
     "cache": ["libsodium::libsodium"],
     "compat": [],
     "control": ["libmicrohttpd::libmicrohttpd", "libsodium::libsodium", "protobuf::libprotobuf"],
+    "http": ["libsodium::libsodium"],
     "ownership": [],
     "etcd": ["ownership", "libcurl::libcurl", "libsodium::libsodium"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
@@ -57,6 +58,8 @@ class Lifering(ConanFile):
 
         # Only the headers of these are used, and only inside, so a program may have other versions.
         self.requires("asio/[>=1.18 <1.37]", visible=False)
+        if self.options.http:
+            self.requires("boost/[>=1.74 <2]", visible=False, options={"header_only": True})
         if self.options.compat:
             self.requires("xxhash/[>=0.8 <1]", visible=False)
         if self.options.control or self.options.etcd or self.options.kubernetes:

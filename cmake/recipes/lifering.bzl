@@ -134,6 +134,11 @@ def _cache():
     ]
     _component("cache", layers, uses = [_ASIO, "@libsodium"])
 
+def _http():
+    parser = ["lib/components/http/wire/parser.cpp"]
+    layer = _layer("http", ["lib/components/http/**/*.cpp"], exclude = parser)
+    _component("http", [layer] + parser, uses = [_ASIO, "@boost.beast", "@libsodium"])
+
 def _ownership():
     driver = ["lib/components/ownership/ownership.cpp", "lib/components/ownership/driver.cpp", "lib/components/ownership/stores/file.cpp"]
     layers = [_layer("ownership_machine", ["lib/components/ownership/*.cpp"], exclude = driver), _layer("ownership", driver)]
@@ -147,6 +152,7 @@ def lifering_targets():
     _core()
     _control()
     _cache()
+    _http()
     _ownership()
     driver = ["lib/components/balancer/balancer.cpp"]
     layers = [_layer("balancer_machine", ["lib/components/balancer/*.cpp"], exclude = driver), _layer("balancer", driver)]

@@ -4,6 +4,7 @@
 #include <lifering/cache.hpp>
 #include <lifering/compat.hpp>
 #include <lifering/control.hpp>
+#include <lifering/http.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
@@ -36,6 +37,7 @@ int main() {
   check("a client without a member has no table",
         !lifering::ring_client({.members = {"127.0.0.1:1"}}).wait_for_table({}));
   check("the test network has members", lifering::testing::network().options("b").name == "b");
+  check("an HTTP router requires a server", lifering::http_options{}.validate().has_value());
   check("other placements are known", lifering::compat::is_name("maglev"));
   const std::string_view page = lifering::to_html();
   check("the status page has its scripts",

@@ -14,7 +14,7 @@ mkdir -p "$2/$tool"
 cd "$2/$tool"
 tools=$(realpath -m "../tools/$tool")
 jobs=${JOBS:-$(nproc)}
-components=(cache compat control etcd kubernetes ownership postgres)
+components=(cache compat control etcd http kubernetes ownership postgres)
 declare -A versions=([conan]=conan=2 [vcpkg]=vcpkg [bazel]=bazel=7.7.1) # Bazel 8 would download its rules for C++.
 
 skip() {
@@ -41,6 +41,7 @@ conan_package() {
   cat >system/conanfile.py <<END
 from conan import ConanFile
 class System(ConanFile):
+    options, default_options = {"header_only": [True, False]}, {"header_only": False}
     def package_info(self):
         self.cpp_info.set_property("cmake_file_name", "$4")
         component = self.cpp_info.components["$3"]
@@ -60,6 +61,7 @@ through_conan() {
     'tools.cmake.cmaketoolchain:extra_variables={"CMAKE_CXX_FLAGS_RELEASE": "-O0"}' >home/global.conf
   mkdir -p system
   conan_package asio 1.22.1 asio asio asio::asio
+  conan_package boost 1.74.0 headers Boost Boost::headers
   conan_package c-ares 1.18.1 cares c-ares c-ares::cares cares
   conan_package libcurl 7.88.1 curl CURL CURL::libcurl curl
   conan_package libmicrohttpd 0.9.75 libmicrohttpd libmicrohttpd libmicrohttpd::libmicrohttpd microhttpd
@@ -80,7 +82,7 @@ through_conan() {
 
 through_vcpkg() {
   export VCPKG_ROOT=$tools/share/vcpkg VCPKG_FORCE_SYSTEM_BINARIES=1 VCPKG_DISABLE_METRICS=1 VCPKG_MAX_CONCURRENCY=$jobs
-  for port in asio c-ares curl libmicrohttpd libpq libsodium nlohmann-json protobuf spdlog xxhash; do
+  for port in asio boost-beast c-ares curl libmicrohttpd libpq libsodium nlohmann-json protobuf spdlog xxhash; do
     mkdir -p "system/$port"
     echo "{\"name\": \"$port\", \"version\": \"1.0\"}" >"system/$port/vcpkg.json"
     echo 'set(VCPKG_POLICY_EMPTY_PACKAGE enabled)' >"system/$port/portfile.cmake"
@@ -116,6 +118,7 @@ common --noenable_workspace --experimental_repository_disable_download --lockfil
 build --jobs=$jobs --cxxopt=-std=c++20
 END
   bazel_library asio asio_no_openssl
+  bazel_library boost.beast boost.beast
   bazel_library c-ares ares -lcares
   bazel_library curl curl -lcurl
   bazel_library libmicrohttpd libmicrohttpd -lmicrohttpd

@@ -9,6 +9,7 @@
 #include <boost/beast/http/empty_body.hpp>
 #include <lifering/asio.hpp>
 #include <lifering/cache/asio.hpp>
+#include <lifering/http.hpp>
 // clang-format on
 
 #if defined(ASIO_VERSION)
@@ -28,6 +29,9 @@ asio::awaitable<bool> handle(lifering::cluster& member) {
   lifering::cache echo(caches, "echo", [](const std::string& key) { return key; });
   const auto got = co_await lifering::async_get(echo, "key", timeout, asio::use_awaitable);
   if (*got != "key") co_return false;
+#endif
+#if defined(LIFERING_HTTP)
+  if (!lifering::http_options{}.validate()) co_return false;  // This links our own copy of Beast.
 #endif
   const auto left = co_await lifering::async_leave(member, timeout, asio::use_awaitable);
   co_return left&& request["Owner"] == "a";

@@ -6,6 +6,7 @@ vcpkg_check_features(OUT_FEATURE_OPTIONS feature_options FEATURES
   compat LIFERING_COMPAT
   control LIFERING_CONTROL
   etcd LIFERING_ETCD
+  http LIFERING_HTTP
   kubernetes LIFERING_KUBERNETES
   ownership LIFERING_OWNERSHIP
   postgres LIFERING_POSTGRES)

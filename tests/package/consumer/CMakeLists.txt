@@ -16,7 +16,7 @@ else()
 endif()
 
 add_executable(consumer consumer.cpp)
-foreach(name lifering balancer cache client compat control grpc ownership testing)
+foreach(name lifering balancer cache client compat control grpc http ownership testing)
   target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::${name}>)
 endforeach()
 

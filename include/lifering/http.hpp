@@ -1,0 +1,194 @@
+// Experimental. Routes the requests of an HTTP service to the owners of their keys, with any
+// framework. The router is a reverse proxy in your process. It listens at `options::service`, and
+// your own server moves to a loopback address. Link lifering::http.
+//
+//     static auto& cluster = *new lifering::cluster(options);  // See <lifering/cluster.hpp>.
+//     std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
+//     lifering::http_router router(cluster.start(), {
+//         .server = "127.0.0.1:8081",
+//         .workers = 16,
+//         .key = [](const lifering::http_request& request) { return request.header("X-Tenant"); },
+//     });
+//     // Start your server in the background. Its handlers may block.
+//     const auto outcome = router.serve();
+//     // Stop your server.
+//     cluster.stop();
+//
+// A handler can have its request routed again: it responds with status 421, and puts the request's
+// key into the header `Lifering-Key`. Do that if the key has moved, or if only the handler can find
+// the key and this member doesn't own it. The handler must not have changed anything. After eight
+// such responses, which take about 3 s, the request fails.
+//
+// GET, HEAD and OPTIONS are *reads*, and all other requests are *writes*. A *stream* is a
+// WebSocket, or the server-sent events of a GET.
+//
+// Guarantees:
+//   - The method, target, body and end-to-end headers arrive unchanged. Bodies of any size pass in
+//     bounded memory.
+//   - A write is executed at most once. A read that may have been executed is sent once more if its
+//     owner fails, if its server hangs and the key moves, or if a reused connection breaks. Your
+//     server's own errors are never retried.
+//   - A request that has not been sent yet follows its key. It waits up to 15 s for an owner that
+//     this member can reach. It is dropped if its client disconnects meanwhile.
+//   - If no handler has executed a request, the router's error has status 503 and the header
+//     `Lifering-Not-Executed`. Otherwise it has status 502 or 504.
+//   - A truncated response never looks complete, if your server sends a length or chunks.
+//   - A stream is cut off when its key moves, so that the client reconnects. If only the handler
+//     knows that key, it must set `Lifering-Key` in its response. Other responses complete.
+//   - A malformed request gets a 4xx response, and reaches no handler. So does a request line above
+//     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. An error beyond
+//     `max_buffered_body` is found later, and looks to the handler like a client that disconnects.
+//   - A client can't pose as a member, unless it can read the member list or the members' traffic.
+//   - Requests and unreachable owners are reported with monitor::report_call(). `lifering status`
+//     also shows a hung server.
+//
+// Limits:
+//   - Every request reaches your server from a loopback address, so grant no privilege to that
+//     address. The router merges `X-Forwarded-For` into one line, and appends the address from
+//     which it received the request, which is usually that of your load balancer.
+//   - The router speaks HTTP/1.0 and 1.1 without TLS, also between members. End TLS and HTTP/2 in
+//     your load balancer or service mesh. It drops trailers and interim responses, rejects CONNECT,
+//     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
+//   - One member serves all requests of a key, so a tenant's throughput is limited by that member.
+//     The balancer's `max_width` doesn't apply.
+//   - Two members can briefly serve the same key; see <lifering/state_map.hpp>.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <limits>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace lifering {
+
+namespace http_detail {
+class router_driver;  ///< The implementation of `http_router`.
+}  // namespace http_detail
+
+/// A request as the key function sees it. Nothing is decoded or authenticated.
+struct LIFERING_API http_request {
+  std::string method;  ///< For example, "GET".
+  std::string target;  ///< The path and the query, such as "/carts/acme?page=2".
+
+  /// The names and values in their order, without hop-by-hop headers and `Content-Length`.
+  std::vector<std::pair<std::string, std::string>> headers;
+
+  std::string body;                ///< The first http_options::max_buffered_body bytes of the body.
+  bool is_body_truncated = false;  ///< Whether the body is longer than `body`.
+
+  /// The value of the first header with this name, ignoring case. Empty if there is none.
+  std::string header(std::string_view name) const;
+};
+
+/// The settings of an http_router. You must set `server` and `workers`. Members may have different
+/// settings, except for `service`.
+struct LIFERING_API http_options {
+  /// The value of `workers` for a server whose handlers never block.
+  static constexpr std::size_t event_loop = std::numeric_limits<std::size_t>::max();
+
+  /// The `IP:PORT` of your own server, such as "127.0.0.1:8081". It need not be listening yet.
+  std::string server{};
+
+  /// How many requests your server handles concurrently: the size of its thread pool, or
+  /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
+  ///
+  /// The router sends the server at most this many requests at a time. One key gets at most half of
+  /// the workers, but at least one; requests with an empty key have no such limit. Further requests
+  /// wait in the router, in order for each key, and the keys take turns.
+  std::size_t workers = 0;
+
+  /// Returns a request's key, which must be the key that your handler uses. If the key is empty, or
+  /// there is no function, this member serves the request. The function runs on the router's
+  /// thread, and must not block. If it throws, the client gets status 400.
+  std::function<std::string(const http_request&)> key{};
+
+  /// If empty, keys are routed on the cluster ring, and the router listens at `options::service`.
+  /// If HTTP is only one of your services, set this to its name in `options::services`. The router
+  /// then listens at that entry, and routes keys on its service ring.
+  std::string service{};
+
+  /// How long your server may take to respond, 100 ms to 1 day. The same limit applies separately
+  /// to the wait for a worker, to the arrival of a request's head, and to each pause in a body or
+  /// a stream. So send heartbeats on a quiet stream.
+  std::chrono::milliseconds response_timeout{30000};
+
+  /// Your server is *hung* if it refuses connections, or has responded to nothing for this time,
+  /// 500 ms to 1 day. Requests then wait in the router, and the member drains after `bad_for`; see
+  /// health_options. After each second without a response, the router sends the probe `OPTIONS /`,
+  /// for which any status suffices.
+  ///
+  /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
+  /// of several keys occupy all workers for this long, the member drains briefly. That fails no
+  /// request. To avoid it, set this time above the duration of your slowest request.
+  std::chrono::milliseconds hang_timeout{5000};
+
+  /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
+  /// requests for this time, so that your load balancer can notice. 0 to 1 day. It is part of the
+  /// leave's handoff, and thus ends before three quarters of the leave's timeout have passed.
+  std::chrono::milliseconds shutdown_delay{5000};
+
+  /// The router reads this many bytes of a body before it routes the request, 0 to 1 GiB. A larger
+  /// body is passed on as it arrives, so its request can't be sent again, even after status 421.
+  std::size_t max_buffered_body = std::size_t{64} << 10;
+
+  /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
+  /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
+  /// until it can replace one that has gone 2 s without completing a request. An idle connection
+  /// takes about 8 KiB, and is closed after 75 s. A busy one takes up to 400 KiB plus three times
+  /// `max_buffered_body`.
+  ///
+  /// Clients' requests may occupy three quarters of the connections. Those for one member may
+  /// occupy half of that share, and those for one key a third. Further requests get status 503.
+  std::size_t max_connections = 16384;
+
+  /// The first option that is invalid, if any.
+  std::optional<problem> validate() const;
+};
+
+/// Accepts a member's HTTP requests, and passes each to your server or to its owner's router. A
+/// member can have one router. The router has one thread, and follows the rules of `cluster` for
+/// signals and fork().
+class LIFERING_API http_router {
+ public:
+  /// Opens the port, and begins to route requests. The cluster must have been started, and must
+  /// outlive the router.
+  ///
+  /// The service address in the cluster's options must be `IP:PORT`. Behind NAT, specify
+  /// "0.0.0.0:PORT" or "[::]:PORT": peers then connect to the member's advertised IP address. If
+  /// they must use another port, publish that address with cluster::update().
+  ///
+  /// Throws std::system_error with not_started, invalid_option, invalid_address or address_in_use,
+  /// or with an error of cluster::update().
+  http_router(cluster& member, http_options options);
+
+  /// Closes the port and all connections immediately. serve() must not be running.
+  ~http_router();
+
+  http_router(const http_router&) = delete;
+  http_router& operator=(const http_router&) = delete;
+
+  /// Runs the member until it has terminated, and returns the result of
+  /// cluster::wait_for_termination(). Call it once, in place of cluster::serve_when_joined() and
+  /// monitor::set_health(). The steps are:
+  ///   1. The member takes its keys once your server has responded and `is_healthy` has passed.
+  ///   2. The member is unhealthy while your server is hung, or while `is_healthy` fails.
+  ///   3. When a leave begins, the router continues for `shutdown_delay`.
+  ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
+  ///      `response_timeout` for the remaining responses. Keep your server running until then.
+  ///
+  /// `is_healthy` is optional. It runs every second on the calling thread, and may block. It fails
+  /// if it returns false, throws, or takes longer than `hang_timeout`.
+  result<> serve(const std::function<bool()>& is_healthy = {});
+
+ private:
+  std::unique_ptr<http_detail::router_driver> driver_;
+};
+
+}  // namespace lifering

@@ -1,0 +1,14 @@
+# lifering::http, which implements <lifering/http.hpp>: a separate library on top of lifering::lifering.
+
+lifering_layer(http
+  SOURCES
+    wire/message.cpp wire/parser.cpp wire/request.cpp
+    driver/connection.cpp driver/destinations.cpp driver/exchange.cpp driver/front_end.cpp driver/router.cpp
+  LINKS lifering lifering::boost lifering::sodium)
+# Boost's private namespace and settings must not reach the other files.
+set_source_files_properties(wire/parser.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
+  COMPILE_OPTIONS $<$<CXX_COMPILER_ID:Clang>:-Wno-inconsistent-missing-override>)
+# Older versions of Asio don't know that Clang has standard coroutines.
+target_compile_definitions(lifering_http PRIVATE ASIO_HAS_CO_AWAIT ASIO_HAS_STD_COROUTINE)
+
+lifering_companion(http LINKS lifering::sodium)

@@ -1,0 +1,201 @@
+#include "http/driver/connection.hpp"
+
+#include <netinet/tcp.h>
+
+#include "base/system/sockets.hpp"
+#include "http/wire/message.hpp"
+#include "net/address.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+constexpr std::size_t max_input = router_limits.bytes;
+
+std::error_code last_error() {
+  return {errno, std::system_category()};
+}
+
+}  // namespace
+
+void connection::closer::operator()(connection* closed) const {
+  closed->user_ = nullptr;
+  closed->abort();
+  const std::shared_ptr<connection> released = std::move(closed->self_);
+}
+
+connection::connection(tcp_socket socket, wakeup& user)
+    : socket_(std::move(socket)), user_(&user) {}
+
+connection::handle connection::accepted(tcp_socket socket, wakeup& user) {
+  handle created(new connection(std::move(socket), user));
+  created->read_more();
+  return created;
+}
+
+connection::handle connection::open(asio::io_context& io, const endpoint& address, wakeup& user) {
+  handle created(new connection(tcp_socket(io), user));
+  const auto target = net::to_asio<asio::ip::tcp>(address, false);
+  if (const auto error = base::open_socket(created->socket_, target.protocol())) {
+    created->fail(error);
+    return created;
+  }
+  created->set_option(IPPROTO_TCP, TCP_NODELAY, 1);
+  // Without this option, our ephemeral port could keep a restarting neighbor from listening on it.
+  created->set_option(SOL_SOCKET, SO_REUSEADDR, 1);
+  created->set_reset_on_close(true);
+  created->is_connecting_ = true;
+  created->socket_.async_connect(target, [self = created->self_](std::error_code error) {
+    self->is_connecting_ = false;
+    if (error) self->fail(error);
+    self->read_more();
+    self->write_more();
+    self->wake_user();
+  });
+  return created;
+}
+
+void connection::consume(std::size_t size) {
+  input_.erase(0, size);
+  if (input_.empty() && input_.capacity() > sizeof read_buffer_) input_.shrink_to_fit();
+  read_more();
+}
+
+void connection::read_more() {
+  if (is_reading_ || is_connecting_ || has_input_ended_ || input_.size() >= max_input) return;
+  is_reading_ = true;
+  socket_.async_read_some(
+      asio::buffer(read_buffer_),
+      [self = self_](std::error_code error, std::size_t size) { self->on_read(error, size); });
+}
+
+void connection::on_read(std::error_code error, std::size_t size) {
+  is_reading_ = false;
+  if (!socket_.is_open()) return;
+  last_activity_ = now();
+  input_.append(read_buffer_, size);
+  if (size == sizeof read_buffer_) {  // More is probably waiting, so take it in one larger step.
+    char more[max_input];
+    const ssize_t count = ::recv(socket_.native_handle(), more, sizeof more, MSG_DONTWAIT);
+    if (count > 0) input_.append(more, static_cast<std::size_t>(count));
+    if (count < 0 && errno != EAGAIN) error = last_error();
+  }
+  if (error == asio::error::eof) {
+    has_input_ended_ = true;
+  } else if (error) {
+    fail(error);
+  }
+  read_more();
+  wake_user();
+}
+
+bool connection::is_abandoned(std::chrono::milliseconds grace) {
+  if (error_) return true;
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  if (::getsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0)
+    return has_input_ended_;
+  return info.tcpi_state == TCP_CLOSE ||
+         (info.tcpi_state == TCP_CLOSE_WAIT && info.tcpi_last_data_recv >= grace.count());
+}
+
+void connection::acknowledge() {
+  set_option(IPPROTO_TCP, TCP_QUICKACK, 1);
+}
+
+void connection::send(std::string bytes) {
+  if (error_) return;
+  if (is_sending()) {
+    output_ += bytes;
+    return;
+  }
+  output_ = std::move(bytes);
+  if (!is_connecting_) write_more();
+}
+
+void connection::write_more() {
+  if (!is_sending()) return;
+  const ssize_t count = ::send(socket_.native_handle(), output_.data() + written_,
+                               output_.size() - written_, MSG_DONTWAIT | MSG_NOSIGNAL);
+  if (count > 0) {
+    written_ += static_cast<std::size_t>(count);
+    last_activity_ = now();
+  } else if (errno != EAGAIN && !error_) {
+    error_ = last_error();  // Reading continues, because a server may respond and close early.
+  }
+  if (error_ || written_ == output_.size()) {
+    std::string().swap(output_);
+    written_ = 0;
+    return;
+  }
+  socket_.async_wait(tcp_socket::wait_write, [self = self_](std::error_code) {
+    self->write_more();
+    self->wake_user();
+  });
+}
+
+void connection::end_output() {
+  if (!std::exchange(has_output_ended_, true)) ::shutdown(socket_.native_handle(), SHUT_WR);
+}
+
+bool connection::is_reusable() const noexcept {
+  return !error_ && !has_input_ended_ && !has_output_ended_ && input_.empty() && !is_sending();
+}
+
+void connection::set_reset_on_close(bool resets) {
+  const linger option{resets ? 1 : 0, 0};
+  ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_LINGER, &option, sizeof option);
+}
+
+void connection::set_host_timeout(std::chrono::seconds timeout) {
+  // Keepalive probes give the other host something to acknowledge while we wait for a response.
+  set_option(SOL_SOCKET, SO_KEEPALIVE, timeout > 0s ? 1 : 0);
+  set_option(IPPROTO_TCP, TCP_KEEPIDLE, 2);
+  set_option(IPPROTO_TCP, TCP_KEEPINTVL, 1);
+  set_option(IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(timeout / 1ms));
+}
+
+void connection::abort() {
+  fail(std::make_error_code(std::errc::connection_aborted));
+  input_.clear();
+  std::error_code ignored;
+  socket_.close(ignored);
+  wake_user();
+}
+
+void connection::set_option(int level, int name, int value) {
+  ::setsockopt(socket_.native_handle(), level, name, &value, sizeof value);
+}
+
+void connection::fail(std::error_code error) {
+  if (!error_) error_ = error;
+  has_input_ended_ = true;
+  output_.clear();
+}
+
+void connection::wake_user() {
+  if (user_ != nullptr) user_->notify();
+}
+
+void connection_pool::put(connection::handle idle, base::time_point expiry) {
+  if (!idle->is_reusable() || now() >= expiry) return;
+  idle->set_user(nullptr);
+  entries_.push_back({std::move(idle), expiry});
+}
+
+connection::handle connection_pool::take(wakeup& user) {
+  while (!entries_.empty()) {
+    entry last = std::move(entries_.back());
+    entries_.pop_back();
+    if (!last.idle->is_reusable() || now() >= last.expiry) continue;
+    last.idle->set_user(&user);
+    return std::move(last.idle);
+  }
+  return nullptr;
+}
+
+void connection_pool::trim(std::size_t limit) {
+  while (!entries_.empty() && (entries_.size() > limit || now() >= entries_.front().expiry))
+    entries_.pop_front();
+}
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,39 @@
+// What all requests of a router share. It belongs to the router's thread.
+#pragma once
+
+#include <lifering/detail/extension.hpp>
+#include <lifering/http.hpp>
+
+#include "base/limited_log.hpp"
+#include "http/driver/destinations.hpp"
+#include "http/rules/admission.hpp"
+
+namespace lifering::http_detail {
+
+enum class router_stage {
+  running,
+  leaving,  ///< Each response closes its connection, so that the clients turn to other members.
+  closing,  ///< The member has terminated. The router finishes the requests that it has.
+};
+
+enum class log_topic { connections, requests, key_function, exception, count_ };
+
+struct router_context {
+  void warn(log_topic topic, auto make_line) { log(topic, log_level::warning, now(), make_line); }
+
+  cluster& member;
+  const http_options options;
+  const std::string secret;
+  http_detail::admission admission;
+
+  asio::io_context io{1};
+  wakeup maintainer{io};  ///< Wakes router_driver::maintain().
+  local_server server{io, options, admission.max_connections() / 4, maintainer};
+  peer_table peers{io, options, admission.max_connections() / 4, maintainer};
+  std::size_t connections = 0;  ///< The number of open connections of clients and peers.
+  router_stage stage = router_stage::running;
+  base::limited_log<log_topic> log{
+      base::logger(std::bind_front(&extension::log, extension(member)), log_level::warning)};
+};
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,247 @@
+#include "http/driver/destinations.hpp"
+
+#include "base/text.hpp"
+#include "http/rules/outcome.hpp"
+#include "http/wire/request.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+constexpr auto min_probe_interval = 100ms;
+
+/// Servers close an idle connection after 1 s or more.
+constexpr auto server_reuse_time = 500ms;
+
+/// After this many response timeouts, we assume that a server has forgotten an abandoned request.
+constexpr int abandoned_timeouts = 10;
+
+/// As in the gRPC router.
+constexpr auto peer_host_timeout = 5s;
+
+constexpr auto unused_peer_lifetime = 60s;
+
+}  // namespace
+
+// upstream
+
+upstream::upstream(connection::handle opened, head_limits limits, bool is_head)
+    : link(std::move(opened)),
+      limits_(limits),
+      is_head_(is_head),
+      parser_(parser::for_response(limits, is_head)) {}
+
+void upstream::read() {
+  const bool has_input = !link->input().empty();
+  link->consume(parser_->feed(link->input()));
+  while (has_head() && response().status < 200 && response().status != 101) {
+    parser_ = parser::for_response(limits_, is_head_);
+    link->consume(parser_->feed(link->input()));
+  }
+  if (link->has_input_ended() && !link->error()) parser_->on_end_of_input();
+  if (has_input && !is_done()) link->acknowledge();
+}
+
+std::string upstream::failure() const {
+  if (is_malformed()) return "invalid response: " + parser_->error->cause;
+  if (is_done() || !link->has_input_ended()) return {};
+  return link->error() ? link->error().message() : "the connection was closed";
+}
+
+// prober
+
+bool prober::is_ready() const noexcept {
+  return !probe_ && now() >= started_at_ + min_probe_interval;
+}
+
+void prober::start(const endpoint& address, std::string_view secret, base::duration timeout) {
+  started_at_ = now();
+  timeout_ = timeout;
+  probe_.emplace(connection::open(io_, address, user_), router_limits, false);
+  probe_->link->send(format_probe(address.to_string(), secret));
+}
+
+std::optional<prober::result> prober::poll() {
+  if (!probe_) return std::nullopt;
+  probe_->read();
+  probe_->response().body.clear();
+  result ended{.failure = probe_->failure()};
+  if (ended.failure.empty() && now() >= started_at_ + timeout_) ended.failure = "timed out";
+  // We wait for the body too, because some servers log a client that disconnects early.
+  if (ended.failure.empty() && !probe_->is_done()) return std::nullopt;
+  if (probe_->has_head()) ended.response = std::move(probe_->response());
+  ended.is_refused = probe_->link->error() == asio::error::connection_refused;
+  probe_.reset();
+  return ended;
+}
+
+// local_server
+
+local_server::local_server(asio::io_context& io, const http_options& options, std::size_t max_idle,
+                           wakeup& maintainer)
+    : io_(io),
+      options_(options),
+      address_(*endpoint::parse(options.server)),
+      max_idle_(max_idle),
+      maintainer_(maintainer),
+      queue_(options.workers),
+      detector_(options.hang_timeout, now()),
+      prober_(io, maintainer) {}
+
+std::string local_server::describe_hang() const {
+  return "the server at " + options_.server + " does not respond (" +
+         (last_failure_.empty() ? "timed out" : last_failure_) + ')';
+}
+
+void local_server::on_response() {
+  if (state() != hang_detector::state::responsive) ++recoveries_;
+  detector_.on_response();
+  last_failure_.clear();
+}
+
+void local_server::on_refusal(std::string cause) {
+  detector_.on_refusal();
+  last_failure_ = std::move(cause);
+}
+
+local_server::worker local_server::enqueue(const std::string& key, wakeup& user) {
+  return std::make_unique<worker_queue::ticket>(queue_, key, [&user] { user.notify(); });
+}
+
+connection::handle local_server::connect(wakeup& user) {
+  // An idle connection may occupy a worker, so there are never more connections than workers.
+  pool_.trim(queue_.free_workers());
+  return connection::open(io_, address_, user);
+}
+
+void local_server::put_idle(connection::handle idle) {
+  // A blocking server may have fewer workers than we were told, or other clients. Limiting the age
+  // of its connections limits how long they can starve a new one.
+  const auto expiry = (is_blocking() ? idle->opened_at() : now()) + server_reuse_time;
+  pool_.put(std::move(idle), expiry);
+  pool_.trim(max_idle_);
+}
+
+void local_server::abandon(connection::handle link, worker taken) {
+  if (!is_blocking() || abandoned_.size() >= max_idle_) return;
+  link->set_user(&maintainer_);
+  abandoned_.push_back({std::move(link), std::move(taken)});
+}
+
+void local_server::maintain(std::size_t transferring) {
+  pool_.trim(max_idle_);
+  abandoned_.remove_if([this](const abandoned_request& each) {
+    const bool has_responded = !each.link->input().empty();
+    if (has_responded) on_response();
+    return has_responded || each.link->has_input_ended() ||
+           now() >= each.link->last_activity() + abandoned_timeouts * options_.response_timeout;
+  });
+
+  detector_.advance(now(), transferring >= options_.workers);
+  if (auto probe = prober_.poll(); probe && probe->response) {
+    on_response();
+  } else if (probe) {
+    if (probe->is_refused) detector_.on_refusal();
+    last_failure_ = "OPTIONS /: " + probe->failure;
+  }
+  if (detector_.needs_probe() && prober_.is_ready()) {
+    pool_.trim(0);
+    prober_.start(address_, {}, detector_.probe_timeout());
+  }
+}
+
+// peer_router
+
+peer_router::peer_router(asio::io_context& io, wakeup& maintainer, std::string member_name,
+                         std::string published_address, std::string published_secret)
+    : name(std::move(member_name)),
+      address(std::move(published_address)),
+      secret(std::move(published_secret)),
+      io_(io),
+      prober_(io, maintainer) {
+  if (secret.empty() || secret != base::in_one_line(secret)) {
+    on_fault("the member runs no HTTP router");
+  } else if (endpoint_ = endpoint::parse(address); !endpoint_) {
+    on_fault("invalid service address: expected IP:PORT");
+  }
+}
+
+void peer_router::on_fault(std::string_view cause) {
+  fault_ = base::quoted(address).append(": ").append(cause);
+  unreachable_since_ = std::min(unreachable_since_, now());
+  pool_.trim(0);
+}
+
+connection::handle peer_router::connect(wakeup& user) {
+  if (connection::handle idle = pool_.take(user)) return idle;
+  connection::handle opened = connection::open(io_, *endpoint_, user);
+  opened->set_host_timeout(peer_host_timeout);
+  return opened;
+}
+
+void peer_router::put_idle(connection::handle idle) {
+  pool_.put(std::move(idle), now() + min_idle_time / 2);
+  pool_.trim(max_idle_);
+}
+
+void peer_router::maintain(std::size_t max_idle) {
+  max_idle_ = max_idle;
+  pool_.trim(max_idle_);
+  if (const auto probe = prober_.poll()) {
+    // A mesh's authorization policy may deny the probe, and still allow the application's requests.
+    const bool is_denied =
+        probe->response && (probe->response->status == 401 || probe->response->status == 403);
+    const std::string cause = probe->response ? wrong_recipient(*probe->response) : probe->failure;
+    if (cause.empty() || is_denied) {
+      fault_.clear();
+      unreachable_since_ = base::never;
+    } else {
+      on_fault(cause);
+    }
+  }
+  if (!fault_.empty() && endpoint_ && prober_.is_ready())
+    prober_.start(*endpoint_, secret, peer_connect_timeout);
+}
+
+std::string wrong_recipient(const message& response) {
+  const std::string* const mark = find_header(response.headers, outcome_header);
+  const auto reported = mark != nullptr ? outcome_named(*mark) : std::nullopt;
+  if (!reported)
+    return "a proxy or another server responded with status " + std::to_string(response.status);
+  return reported == outcome::wrong_recipient ? "the address leads to another member" : "";
+}
+
+// peer_table
+
+std::shared_ptr<peer_router> peer_table::find(const member& owner) {
+  const std::string_view address =
+      options_.service.empty() ? owner.service : service_entry(owner.services, options_.service);
+  const std::string_view secret = service_entry(owner.services, secret_service);
+  auto found = peers_.find(owner.name);
+  if (found == peers_.end() || found->second->address != address ||
+      found->second->secret != secret) {
+    auto added = std::make_shared<peer_router>(io_, maintainer_, owner.name, std::string(address),
+                                               std::string(secret));
+    found = peers_.insert_or_assign(owner.name, std::move(added)).first;
+  }
+  found->second->last_used = now();
+  return found->second;
+}
+
+void peer_table::on_declared_failed(const std::string& name) {
+  if (const auto entry = peers_.extract(name)) entry.mapped()->is_declared_failed = true;
+}
+
+void peer_table::maintain() {
+  std::erase_if(peers_, [](const auto& each) {
+    return each.second.use_count() == 1 && now() >= each.second->last_used + unused_peer_lifetime;
+  });
+  for (const auto& [name, peer] : peers_)
+    peer->maintain(std::max<std::size_t>(max_idle_ / peers_.size(), 1));
+}
+
+std::string_view service_entry(const service_map& services, std::string_view name) {
+  const auto found = services.find(name);
+  return found == services.end() ? std::string_view() : found->second;
+}
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,191 @@
+// What a router knows about the places to which it sends requests: the application's server, and
+// the routers of its peers.
+#pragma once
+
+#include <lifering/http.hpp>
+#include <list>
+#include <map>
+
+#include "http/driver/connection.hpp"
+#include "http/rules/hang_detector.hpp"
+#include "http/rules/worker_queue.hpp"
+#include "http/wire/parser.hpp"
+
+namespace lifering::http_detail {
+
+/// Each router publishes a random secret under this name in member::services.
+inline constexpr char secret_service[] = "lifering.http";
+
+/// A router closes no idle connection sooner. Its peers reuse one for only half of this time, so
+/// that a write never meets a close.
+inline constexpr std::chrono::seconds min_idle_time{2};
+
+/// It allows for one lost SYN.
+inline constexpr std::chrono::seconds peer_connect_timeout{2};
+
+/// A connection on which a request has been sent, and the response as far as it has arrived.
+class upstream {
+ public:
+  upstream(connection::handle opened, head_limits limits, bool is_head);
+
+  /// Parses the input, and skips interim responses.
+  void read();
+
+  bool has_head() const noexcept { return parser_->has_head && !parser_->error; }
+  bool is_done() const noexcept { return parser_->is_done; }
+  message& response() noexcept { return parser_->parsed; }
+
+  /// Why the response can't be completed, or an empty string. Call read() first.
+  std::string failure() const;
+  bool is_malformed() const noexcept { return parser_->error.has_value(); }
+
+  connection::handle link;
+
+ private:
+  head_limits limits_;
+  bool is_head_;
+  std::unique_ptr<parser> parser_;
+};
+
+/// Sends one probe at a time to an address.
+class prober {
+ public:
+  struct result {
+    std::optional<message> response{};
+    std::string failure{};
+    bool is_refused = false;
+  };
+
+  /// Call poll() whenever `user` is woken.
+  prober(asio::io_context& io, wakeup& user) noexcept : io_(io), user_(user) {}
+
+  /// Whether no probe is running, and the last one is long enough ago.
+  bool is_ready() const noexcept;
+  void start(const endpoint& address, std::string_view secret, base::duration timeout);
+
+  /// Returns a result when the running probe has ended.
+  std::optional<result> poll();
+
+ private:
+  asio::io_context& io_;
+  wakeup& user_;
+  std::optional<upstream> probe_;
+  base::time_point started_at_{};
+  base::duration timeout_{};
+};
+
+/// The application's server: its workers, its idle connections, and whether it is hung.
+class local_server {
+ public:
+  using worker = std::unique_ptr<worker_queue::ticket>;
+
+  local_server(asio::io_context& io, const http_options& options, std::size_t max_idle,
+               wakeup& maintainer);
+
+  bool is_blocking() const noexcept { return options_.workers != http_options::event_loop; }
+  bool are_all_workers_busy() const noexcept { return queue_.free_workers() == 0; }
+  hang_detector::state state() const noexcept { return detector_.current(); }
+  std::string describe_hang() const;
+
+  /// How often the server has become responsive. It reveals a hang that has already ended.
+  std::uint64_t recoveries() const noexcept { return recoveries_; }
+
+  void on_response();
+  void on_refusal(std::string cause);
+
+  worker enqueue(const std::string& key, wakeup& user);
+  connection::handle connect(wakeup& user);
+  connection::handle take_idle(wakeup& user) { return pool_.take(user); }
+  void put_idle(connection::handle idle);
+
+  /// Takes over a request for whose response nobody waits any more. A blocking server still works
+  /// on it, so its worker stays taken. A key with impatient clients would otherwise get them all.
+  void abandon(connection::handle link, worker taken);
+
+  /// `transferring` is the number of requests whose body or response is on its way.
+  void maintain(std::size_t transferring);
+
+ private:
+  struct abandoned_request {
+    connection::handle link;
+    worker taken;
+  };
+
+  asio::io_context& io_;
+  const http_options& options_;
+  const endpoint address_;
+  const std::size_t max_idle_;
+  wakeup& maintainer_;
+  worker_queue queue_;
+  std::list<abandoned_request> abandoned_;
+  connection_pool pool_;
+  hang_detector detector_;
+  std::uint64_t recoveries_ = 0;
+  prober prober_;
+  std::string last_failure_;
+};
+
+/// The router of another process.
+///
+/// After a fault, no request is sent to it until a probe has succeeded. Behind a sidecar, every
+/// connection succeeds, so each further write would end with an unknown outcome.
+class peer_router {
+ public:
+  peer_router(asio::io_context& io, wakeup& maintainer, std::string member_name,
+              std::string published_address, std::string published_secret);
+
+  /// Empty unless the peer is unreachable.
+  const std::string& fault() const noexcept { return fault_; }
+  base::time_point unreachable_since() const noexcept { return unreachable_since_; }
+  void on_fault(std::string_view cause);
+
+  /// Returns an idle connection, or opens one. Requires that there is no fault.
+  connection::handle connect(wakeup& user);
+  void put_idle(connection::handle idle);
+
+  void maintain(std::size_t max_idle);
+
+  const std::string name;
+  const std::string address;
+  const std::string secret;
+  bool is_declared_failed = false;
+  base::time_point last_used{};
+
+ private:
+  asio::io_context& io_;
+  std::optional<endpoint> endpoint_;  ///< Empty if the member's record makes the fault permanent.
+  connection_pool pool_;
+  std::size_t max_idle_ = 1;
+  prober prober_;
+  std::string fault_;
+  base::time_point unreachable_since_ = base::never;
+};
+
+/// Why a response can't be from the intended router, or an empty string if it is.
+std::string wrong_recipient(const message& response);
+
+/// The peers to which this router has recently forwarded requests.
+class peer_table {
+ public:
+  peer_table(asio::io_context& io, const http_options& options, std::size_t max_idle,
+             wakeup& maintainer) noexcept
+      : io_(io), options_(options), max_idle_(max_idle), maintainer_(maintainer) {}
+
+  /// A member that has restarted or changed its address gets a new entry.
+  std::shared_ptr<peer_router> find(const member& owner);
+
+  void on_declared_failed(const std::string& name);
+  void maintain();
+
+ private:
+  asio::io_context& io_;
+  const http_options& options_;
+  const std::size_t max_idle_;
+  wakeup& maintainer_;
+  std::map<std::string, std::shared_ptr<peer_router>> peers_;
+};
+
+/// An entry of the map, or an empty string.
+std::string_view service_entry(const service_map& services, std::string_view name);
+
+}  // namespace lifering::http_detail

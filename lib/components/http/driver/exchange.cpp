@@ -1,0 +1,465 @@
+#include "http/driver/exchange.hpp"
+
+#include "base/option_checks.hpp"
+#include "base/run_catching.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+/// Some clients close their sending side right after a request, and still read the response. That
+/// looks like a disconnect, so such a request is delivered only if it is this fresh, and need not
+/// wait for a worker or an owner.
+constexpr auto half_close_grace = 500ms;
+
+/// A server drops a SYN while its backlog is full, and cpp-httplib's has only five places. The
+/// kernel would retry after 1 s. We begin with this time, and double it.
+constexpr auto server_connect_timeout = 20ms;
+
+constexpr char client_has_gone[] = "the client has closed its connection";
+
+bool is_event_stream(const message& response) {
+  constexpr std::string_view type = "text/event-stream";
+  if (!response.has_unsized_body) return false;
+  const std::string* const stated = find_header(response.headers, "Content-Type");
+  return stated != nullptr && equals_ignoring_case(stated->substr(0, type.size()), type);
+}
+
+/// Passes on the input of one side of a WebSocket, and then its end. Returns true after the end.
+bool pass_on(connection& from, connection& to) {
+  if (!to.is_sending()) {
+    to.send(std::string(from.input()));
+    from.consume(from.input().size());
+  }
+  if (to.is_sending() || !from.has_input_ended()) return false;
+  to.end_output();
+  return true;
+}
+
+}  // namespace
+
+exchange::exchange(router_context& router, connection& client, wakeup& changed,
+                   incoming_request request)
+    : router_(router),
+      client_(client),
+      changed_(changed),
+      request_(std::move(request)),
+      key_(request_.forwarded().key),
+      retries_(is_from_peer() ? request_.forwarded().may_resend
+                              : request_.is_read() && is_buffered()) {}
+
+awaitable<bool> exchange::run() {
+  if (request_.from() == sender::misdirected_peer)
+    co_return report_to_peer({outcome::wrong_recipient, "the request is for another process"});
+
+  if (is_from_peer()) {
+    if (key_.empty()) co_return report_to_peer({outcome::rejected, "the probe has arrived"});
+    choose_owner();
+    const attempt_result result = co_await deliver();
+    if (result.kind != outcome::responded) {
+      end_attempt();
+      co_return report_to_peer(result);
+    }
+    attempt_->sent->response().headers.emplace_back(outcome_header, name_of(result.kind));
+  } else {
+    std::optional<http_error> error = find_key();
+    if (!error) error = co_await route();
+    if (error) co_return reject(*error);
+  }
+
+  const bool keep_alive = co_await relay();
+  end_attempt();
+  co_return keep_alive;
+}
+
+// Routing.
+
+std::optional<http_error> exchange::find_key() {
+  if (!options_.key) return std::nullopt;
+  const result<> found = base::run_catching([this] { key_ = options_.key(request_.buffered()); });
+  if (!found) {
+    router_.warn(log_topic::key_function, [&] {
+      return "Rejected an HTTP request, because the key function threw: " + found.message();
+    });
+    return http_error{400, "the request has no valid key"};
+  }
+  if (key_.size() <= max_key_size) return std::nullopt;
+  return http_error{400, "the key exceeds " + std::to_string(max_key_size) + " bytes"};
+}
+
+/// Returns nothing when the head of the response for the client has arrived.
+awaitable<std::optional<http_error>> exchange::route() {
+  while (true) {
+    choose_owner();
+    attempt_result result = co_await deliver();
+    if (result.kind == outcome::responded) accept_key_from_handler(result);
+    if (result.kind == outcome::responded) break;
+
+    const bool is_body_spent = !is_buffered() && attempt_->sent;
+    end_attempt();
+    const std::optional<base::duration> pause = retries_.on_failure(result.kind, now());
+    if (!pause) co_return give_up(result.cause);
+    if (is_body_spent) {
+      co_return give_up(result.cause + ", and a body above http_options::max_buffered_body (" +
+                        base::to_text(options_.max_buffered_body) + " bytes) can't be sent again");
+    }
+    for (const auto end = now() + *pause; now() < end;) {
+      if (client_.has_input_ended()) co_return give_up(client_has_gone);
+      co_await changed_.wait_until(end);
+    }
+  }
+
+  if (!key_.empty()) {
+    const peer_router* const peer = attempt_->peer.get();
+    const auto first_try = peer != nullptr ? call_outcome::forwarded : call_outcome::local;
+    monitor(router_.member)
+        .report_call(retries_.has_failed_before() ? call_outcome::retried : first_try,
+                     peer != nullptr ? peer->name : std::string_view());
+  }
+  co_return std::nullopt;
+}
+
+void exchange::choose_owner() {
+  attempt_ = std::make_unique<attempt>();
+  const cluster& self = router_.member;
+  const ring_view ring = self.ring(options_.service);
+  const ring_node* const node = ring.owner(key_);
+  if (key_.empty() || is_from_peer() || (node != nullptr && node->name == self.name())) {
+    attempt_->owner = self.name();
+  } else if (node != nullptr) {
+    const member_list members = self.members();
+    if (const member* const owner = members.find(node->name)) {
+      attempt_->owner = owner->name;
+      attempt_->peer = router_.peers.find(*owner);
+    }
+  }
+}
+
+void exchange::accept_key_from_handler(attempt_result& result) {
+  message& response = attempt_->sent->response();
+  std::string key = take_header(response.headers, key_header);
+  if (key.empty()) return;
+  key_ = std::move(key);
+  if (response.status != 421) return;
+  if (key_.size() > max_key_size) {
+    result = {outcome::rejected, "Lifering-Key exceeds " + std::to_string(max_key_size) + " bytes"};
+  } else {
+    result = {outcome::declined, "the handler has responded with status 421"};
+  }
+}
+
+http_error exchange::give_up(std::string cause) {
+  const monitor member(router_.member);
+  if (const auto& peer = attempt_->peer; peer && !peer->fault().empty()) {
+    member.report_call(call_outcome::failed, peer->name, peer->fault());
+  } else {
+    member.report_call(call_outcome::failed);
+    if (!client_.has_input_ended()) {
+      router_.warn(log_topic::requests, [&] {
+        return "Failed to route an HTTP request with the key " + base::quoted(key_) + ": " + cause +
+               '.';
+      });
+    }
+  }
+  return {retries_.status(), std::move(cause)};
+}
+
+// One attempt.
+
+awaitable<exchange::attempt_result> exchange::deliver() {
+  if (!router_.admission.has_room(attempt_->owner, key_, is_from_peer())) {
+    co_return attempt_result{outcome::rejected,
+                             "too many requests are waiting for this key or its owner"};
+  }
+  attempt_->place.emplace(router_.admission, attempt_->owner, key_);
+  if (attempt_->peer) co_return co_await call_peer();
+  if (!attempt_->owner.empty()) co_return co_await call_server();
+  // The ring of a member that has terminated no longer changes.
+  const bool is_final = router_.stage == router_stage::closing;
+  co_return attempt_result{is_final ? outcome::rejected : outcome::not_delivered,
+                           "no member owns keys"};
+}
+
+awaitable<exchange::attempt_result> exchange::call_server() {
+  local_server& server = router_.server;
+  const auto deadline = now() + options_.response_timeout;
+  attempt_->worker = server.enqueue(key_, changed_);
+
+  connection::handle link;
+  for (base::duration timeout = server_connect_timeout;; timeout = std::min(2 * timeout, {1s})) {
+    while (!attempt_->worker->has_worker() || server.state() != hang_detector::state::responsive) {
+      if (auto reason = reason_to_leave_queue(deadline)) co_return *reason;
+      co_await changed_.wait_until(deadline);
+    }
+    if (may_reuse_server_connection()) link = server.take_idle(changed_);
+    attempt_->reuses_connection = link != nullptr;
+    if (!link) link = server.connect(changed_);
+    while (link->is_connecting() && now() < link->opened_at() + timeout)
+      co_await changed_.wait_until(link->opened_at() + timeout);
+
+    if (link->error()) {
+      if (link->error() == asio::error::connection_refused)
+        server.on_refusal(link->error().message());
+      co_return attempt_result{outcome::not_delivered,
+                               "failed to connect to the server: " + link->error().message()};
+    }
+    if (has_client_gone()) co_return attempt_result{outcome::rejected, client_has_gone};
+    if (!link->is_connecting()) break;
+    if (now() >= deadline)
+      co_return attempt_result{outcome::rejected, "timed out connecting to the server"};
+    link.reset();
+  }
+
+  link->send(request_.format_for_server(may_reuse_server_connection()));
+  upstream& sent = attempt_->sent.emplace(std::move(link), application_limits, request_.is_head());
+  attempt_result result = co_await await_response(options_.response_timeout);
+  if (result.kind == outcome::responded) {
+    server.on_response();
+    // A handler may have copied these headers from the response of another service.
+    take_header(sent.response().headers, outcome_header);
+    take_header(sent.response().headers, not_executed_header);
+  } else if (result.kind == outcome::bad_response && attempt_->reuses_connection &&
+             !sent.is_malformed()) {
+    result.kind = outcome::interrupted;
+  }
+  co_return result;
+}
+
+std::optional<exchange::attempt_result> exchange::reason_to_leave_queue(
+    base::time_point deadline) const {
+  if (client_.has_input_ended()) return attempt_result{outcome::rejected, client_has_gone};
+  // A peer can't send a large body again, so such a request stays here.
+  if ((is_buffered() || !is_from_peer()) && has_key_moved())
+    return attempt_result{outcome::not_delivered, "the key has moved"};
+  if (now() < deadline) return std::nullopt;
+  const bool is_responsive = router_.server.state() == hang_detector::state::responsive;
+  return attempt_result{outcome::rejected, is_responsive ? "timed out waiting for a worker"
+                                                         : "the owner's server does not respond"};
+}
+
+awaitable<exchange::attempt_result> exchange::call_peer() {
+  peer_router& peer = *attempt_->peer;
+  if (!peer.fault().empty()) {
+    const bool is_final = now() - peer.unreachable_since() >= routing_timeout ||
+                          router_.stage == router_stage::closing;
+    co_return attempt_result{is_final ? outcome::rejected : outcome::not_delivered,
+                             "the owner is unreachable"};
+  }
+
+  connection::handle link = peer.connect(changed_);
+  const auto connect_deadline = link->opened_at() + peer_connect_timeout;
+  while (link->is_connecting() && !client_.error()) {
+    if (has_key_moved()) co_return attempt_result{outcome::not_delivered, "the key has moved"};
+    if (now() >= connect_deadline) co_return blame_peer(outcome::not_delivered, "timed out");
+    co_await changed_.wait_until(connect_deadline);
+  }
+  if (link->error()) co_return blame_peer(outcome::not_delivered, link->error().message());
+  if (has_client_gone()) co_return attempt_result{outcome::rejected, client_has_gone};
+
+  // The peer reads these requests only as fast as its server does.
+  if (!is_buffered() || request_.is_websocket()) link->set_host_timeout(0s);
+  link->send(request_.format_for_peer(peer.secret, {key_, retries_.may_resend()}));
+  upstream& sent = attempt_->sent.emplace(std::move(link), router_limits, request_.is_head());
+
+  // The peer waits for a worker, and then for its server. It must time out before we do.
+  const attempt_result result = co_await await_response(2 * options_.response_timeout + 1s);
+  // A sidecar closes the connection when we pass on the client's close.
+  if (result.kind == outcome::bad_response && !client_.has_input_ended())
+    co_return blame_peer(outcome::interrupted, result.cause);
+  if (result.kind == outcome::timed_out) co_return blame_peer(result.kind, "timed out");
+  if (result.kind != outcome::responded) co_return result;
+
+  const std::string fault = wrong_recipient(sent.response());
+  header_list& headers = sent.response().headers;
+  const outcome reported =
+      outcome_named(take_header(headers, outcome_header)).value_or(outcome::interrupted);
+  if (!fault.empty()) co_return blame_peer(reported, fault);
+  co_return attempt_result{reported, take_header(headers, cause_header)};
+}
+
+/// The cause goes to the log and to `lifering status`. The client learns no internal address.
+exchange::attempt_result exchange::blame_peer(outcome kind, std::string_view cause) {
+  peer_router& peer = *attempt_->peer;
+  if (peer.fault().empty())  // If the peer has crashed, gossip now finds that out sooner.
+    static_cast<void>(monitor(router_.member).suspect(peer.name));
+  peer.on_fault(cause);
+  router_.maintainer.notify();
+  return {kind, "the owner is unreachable"};
+}
+
+awaitable<exchange::attempt_result> exchange::await_response(base::duration timeout) {
+  upstream& sent = *attempt_->sent;
+  while (true) {
+    sent.read();
+    if (sent.has_head()) break;
+    if (std::string failure = sent.failure(); !failure.empty())
+      co_return attempt_result{outcome::bad_response, std::move(failure)};
+    if (client_.error()) co_return attempt_result{outcome::interrupted, client_has_gone};
+    if (should_resend_read())
+      co_return attempt_result{outcome::interrupted, "the owner has stopped responding"};
+
+    const bool is_upload_intact = upload();
+    const auto deadline = sent.link->last_activity() + timeout;
+    const bool waits_for_client = request_.has_more_body() && !sent.link->is_sending();
+    if (!is_upload_intact || (waits_for_client && now() >= deadline))
+      co_return attempt_result{outcome::bad_upload, "the request's body is invalid or incomplete"};
+    if (now() >= deadline) {
+      co_return attempt_result{
+          outcome::timed_out, "the server has not responded within http_options::response_timeout"};
+    }
+    co_await changed_.wait_until(deadline);
+  }
+  if (sent.response().status == 101 && !request_.is_websocket())
+    co_return attempt_result{outcome::bad_response, "the server has switched protocols unasked"};
+  co_return attempt_result{outcome::responded};
+}
+
+/// Whether to stop waiting for the response to a read. After a graceful move, it is worth the wait.
+bool exchange::should_resend_read() const {
+  const bool is_lost = attempt_->peer ? attempt_->peer->is_declared_failed
+                                      : router_.server.state() == hang_detector::state::hung;
+  return is_lost && retries_.may_resend() && has_key_moved();
+}
+
+/// Passes on what has arrived of the request's body. Returns false if the body can't be completed.
+bool exchange::upload() {
+  connection& link = *attempt_->sent->link;
+  if (request_.has_more_body() && !link.is_sending() && !link.error()) {
+    client_.consume(request_.feed(client_.input()));
+    link.send(request_.take_more_body());
+    if (request_.has_more_body()) return !request_.error() && !client_.has_input_ended();
+  }
+  // A peer or an event loop can drop the request of a client that has closed its connection. A
+  // blocking server can't, and we must see when its worker is free again.
+  const bool can_cancel = attempt_->peer || !router_.server.is_blocking();
+  if (can_cancel && client_.has_input_ended() && !link.is_sending()) link.end_output();
+  return true;
+}
+
+/// Releases the connection and the worker. The place stays taken until the next attempt.
+void exchange::end_attempt() {
+  local_server::worker worker = std::move(attempt_->worker);
+  std::optional<upstream> sent = std::exchange(attempt_->sent, std::nullopt);
+  if (!sent || request_.has_more_body()) return;
+  const message& response = sent->response();
+  const bool stays_open = sent->is_done() && response.keeps_alive && !request_.is_websocket();
+  if (attempt_->peer) {
+    if (stays_open && is_buffered()) attempt_->peer->put_idle(std::move(sent->link));
+  } else if (!sent->has_head()) {
+    router_.server.abandon(std::move(sent->link), std::move(worker));
+  } else if (stays_open && may_reuse_server_connection() && response.status / 100 <= 3) {
+    // After an error, a server may take the unread rest of a head for another request.
+    router_.server.put_idle(std::move(sent->link));
+  }
+}
+
+// Responding.
+
+awaitable<bool> exchange::relay() {
+  upstream& sent = *attempt_->sent;
+  message& response = sent.response();
+  const bool is_chunked = request_.is_chunked(response);
+  const bool ends_with_close = response.has_unsized_body && !is_chunked;
+  const bool is_stream = request_.buffered().method == "GET" && is_event_stream(response);
+  const bool keep_alive = may_keep_alive() && !ends_with_close;
+
+  std::string output = request_.format_response_head(response, keep_alive);
+  if (response.status == 101) {
+    client_.send(std::move(output));
+    co_await tunnel();
+    co_return false;
+  }
+
+  // Only a reset tells such a client that the body is incomplete, even if this process crashes.
+  if (ends_with_close) client_.set_reset_on_close(true);
+  while (!client_.error() && now() < transfer_deadline()) {
+    if (!client_.is_sending()) {
+      sent.read();
+      append_body(output, response.body, is_chunked, sent.is_done());
+      response.body.clear();
+      client_.send(std::exchange(output, {}));
+      if (sent.is_done()) co_return keep_alive;
+      if (!sent.failure().empty() || client_.error()) break;
+    }
+    if (!upload() || (is_stream && must_end_stream())) break;
+    co_await changed_.wait_until(transfer_deadline());
+  }
+  client_.abort();
+  co_return false;
+}
+
+awaitable<void> exchange::tunnel() {
+  connection& link = *attempt_->sent->link;
+  link.set_reset_on_close(false);
+  while (!must_end_stream() && now() < transfer_deadline()) {
+    pass_on(client_, link);
+    if (pass_on(link, client_) || client_.error()) co_return;
+    co_await changed_.wait_until(transfer_deadline());
+  }
+  client_.abort();
+}
+
+bool exchange::reject(const http_error& error) {
+  message response = response_for(error);
+  if (is_from_peer()) response.headers.emplace_back(outcome_header, name_of(outcome::responded));
+  return respond(response);
+}
+
+/// The status is always 421, because a sidecar may retry a 5xx response, or eject its sender.
+bool exchange::report_to_peer(const attempt_result& result) {
+  message response = response_for({421, result.cause});
+  response.headers.emplace_back(outcome_header, name_of(result.kind));
+  response.headers.emplace_back(cause_header, result.cause);
+  return respond(response);
+}
+
+bool exchange::respond(const message& response) {
+  const bool keep_alive = may_keep_alive();
+  client_.send(request_.format_response_head(response, keep_alive) +
+               (request_.is_head() ? "" : response.body));
+  return keep_alive;
+}
+
+// Conditions.
+
+bool exchange::is_transferring() const noexcept {
+  if (!attempt_ || !attempt_->worker || !attempt_->sent) return false;
+  const connection& link = *attempt_->sent->link;
+  const bool is_server_reading = !link.is_sending() || now() < link.last_activity() + 1s;
+  return attempt_->sent->has_head() || (request_.has_more_body() && is_server_reading);
+}
+
+/// A server may close an idle connection just as we use it, so only a read that can be sent again
+/// takes that risk. A careless server would also parse an ignored body as the next request, or send
+/// a body after HEAD, and another client would receive the result.
+bool exchange::may_reuse_server_connection() const noexcept {
+  return retries_.may_resend() && !request_.has_body() && !request_.is_head() &&
+         !request_.is_websocket();
+}
+
+bool exchange::may_keep_alive() const noexcept {
+  return request_.keeps_alive() && request_.is_received() &&
+         router_.stage == router_stage::running &&
+         router_.admission.may_keep_alive(router_.connections);
+}
+
+bool exchange::has_client_gone() {
+  return client_.is_abandoned(half_close_grace);
+}
+
+bool exchange::has_key_moved() const {
+  const ring_view ring = router_.member.ring(options_.service);
+  const ring_node* const owner = ring.owner(key_);
+  return !key_.empty() && owner != nullptr && owner->name != attempt_->owner;
+}
+
+/// Only the client's router follows the key, since the owner's ring may lag behind.
+bool exchange::must_end_stream() const {
+  return router_.stage == router_stage::closing || (!is_from_peer() && has_key_moved());
+}
+
+base::time_point exchange::transfer_deadline() const noexcept {
+  return std::max(client_.last_activity(), attempt_->sent->link->last_activity()) +
+         options_.response_timeout;
+}
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,87 @@
+// Delivers one request, and relays its response.
+//
+// Only the router that has the client's connection routes and retries. A peer's router passes a
+// request to its own server once, and reports the outcome, so no request can loop.
+#pragma once
+
+#include <lifering/cluster/monitor.hpp>
+
+#include "http/driver/context.hpp"
+#include "http/rules/retry_rule.hpp"
+#include "http/wire/request.hpp"
+
+namespace lifering::http_detail {
+
+class exchange {
+ public:
+  /// The request must be routable. `changed` must also be woken when the ring, the server's state
+  /// or the router's stage changes, and when a peer is declared failed.
+  exchange(router_context& router, connection& client, wakeup& changed, incoming_request request);
+
+  /// Returns whether the client's connection may carry another request. The end of the response
+  /// may still be waiting to be sent.
+  awaitable<bool> run();
+
+  /// Responds with an error instead of run(), and returns as it does.
+  bool reject(const http_error& error);
+
+  /// Whether this request occupies a worker that is receiving its body or sending its response.
+  bool is_transferring() const noexcept;
+
+ private:
+  struct attempt_result {
+    outcome kind;
+    std::string cause{};
+  };
+
+  /// What one attempt holds.
+  struct attempt {
+    std::string owner{};                  ///< Empty if no member owns keys.
+    std::shared_ptr<peer_router> peer{};  ///< Null unless the owner is another member.
+    std::optional<admission::place> place{};
+    local_server::worker worker{};
+    bool reuses_connection = false;
+    std::optional<upstream> sent{};
+  };
+
+  std::optional<http_error> find_key();
+  awaitable<std::optional<http_error>> route();
+  void choose_owner();
+  void accept_key_from_handler(attempt_result& result);
+  http_error give_up(std::string cause);
+
+  awaitable<attempt_result> deliver();
+  awaitable<attempt_result> call_server();
+  std::optional<attempt_result> reason_to_leave_queue(base::time_point deadline) const;
+  awaitable<attempt_result> call_peer();
+  attempt_result blame_peer(outcome kind, std::string_view cause);
+  awaitable<attempt_result> await_response(base::duration timeout);
+  bool should_resend_read() const;
+  bool upload();
+  void end_attempt();
+
+  awaitable<bool> relay();
+  awaitable<void> tunnel();
+  bool report_to_peer(const attempt_result& result);
+  bool respond(const message& response);
+
+  bool is_from_peer() const noexcept { return request_.from() == sender::peer; }
+  bool is_buffered() const noexcept { return !request_.buffered().is_body_truncated; }
+  bool may_reuse_server_connection() const noexcept;
+  bool may_keep_alive() const noexcept;
+  bool has_client_gone();
+  bool has_key_moved() const;
+  bool must_end_stream() const;
+  base::time_point transfer_deadline() const noexcept;
+
+  router_context& router_;
+  const http_options& options_ = router_.options;
+  connection& client_;
+  wakeup& changed_;
+  incoming_request request_;
+  std::string key_;
+  retry_rule retries_;
+  std::unique_ptr<attempt> attempt_;
+};
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,186 @@
+#include "http/driver/front_end.hpp"
+
+#include <netinet/tcp.h>
+
+#include <asio/co_spawn.hpp>
+
+#include "net/address.hpp"
+#include "net/sockets/listening.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+/// Longer than the 60 s of nginx and of AWS's load balancers, so that they close first.
+constexpr auto idle_timeout = 75s;
+
+/// How long a client may continue to send after our last response. Closing with unread input would
+/// reset the connection, and the client could lose that response.
+constexpr auto linger_time = 2s;
+
+/// With megabytes of unsent data in the kernel, we would not see a slow reader's progress.
+constexpr int max_unsent_bytes = 128 << 10;
+
+std::string ip_of(endpoint address) {
+  address.scope = 0;
+  return net::to_asio<asio::ip::tcp>(address, false).address().to_string();
+}
+
+}  // namespace
+
+front_end::front_end(router_context& router, const endpoint& address, std::string_view option)
+    : router_(router), acceptor_(router.io), room_changed_(router.io) {
+  endpoint bound;
+  throw_if(
+      net::open_port({address, SOCK_STREAM | SOCK_NONBLOCK, option, SOMAXCONN}, acceptor_, bound));
+  host_ = bound.to_string();
+  // Accepted sockets inherit both options.
+  acceptor_.set_option(asio::ip::tcp::no_delay(true));
+  ::setsockopt(acceptor_.native_handle(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &max_unsent_bytes,
+               sizeof max_unsent_bytes);
+}
+
+awaitable<void> front_end::accept() {
+  while (acceptor_.is_open()) {
+    tcp_socket socket(router_.io);
+    asio::ip::tcp::endpoint address;
+    std::error_code error = base::accept_socket(acceptor_, socket, address);
+    if (!error) {
+      co_await make_room();
+      if (acceptor_.is_open()) start(std::move(socket), net::from_asio(address));
+    } else if (router_.stage == router_stage::closing) {
+      acceptor_.close(error);  // Only now, because closing resets the connections in the backlog.
+    } else if (error == std::errc::operation_would_block) {
+      co_await acceptor_.async_wait(tcp_socket::wait_read,
+                                    asio::redirect_error(asio::use_awaitable, error));
+    } else {
+      router_.warn(log_topic::connections,
+                   [&] { return "Failed to accept an HTTP connection: " + error.message() + '.'; });
+      co_await room_changed_.wait_until(now() + 50ms);
+    }
+  }
+}
+
+awaitable<void> front_end::make_room() {
+  const std::size_t limit = router_.admission.max_connections();
+  while (router_.connections >= limit) {
+    router_.warn(log_topic::connections, [&] {
+      return "The HTTP router has reached its limit of " + std::to_string(limit) +
+             " connections. New connections wait or replace idle ones. To allow more, increase " +
+             (limit < router_.options.max_connections ? "the limit of file descriptors (ulimit -n)."
+                                                      : "http_options::max_connections.");
+    });
+    if (!idle_.empty() && now() >= idle_.front().idle_since + min_idle_time)
+      idle_.front().link->abort();
+    co_await room_changed_.wait_until(now() + 50ms);
+  }
+}
+
+void front_end::start(tcp_socket socket, const endpoint& address) {
+  const auto added = idle_.emplace(idle_.end(), router_.io, std::move(socket), ip_of(address));
+  ++router_.connections;
+  asio::co_spawn(router_.io, serve(added), [this, added](const std::exception_ptr& thrown) {
+    list_of(*added).erase(added);
+    --router_.connections;
+    room_changed_.notify();
+    if (thrown) std::rethrow_exception(thrown);
+  });
+}
+
+awaitable<void> front_end::serve(client_list::iterator from) {
+  connection& link = *from->link;
+  const base::duration timeout = router_.options.response_timeout;
+  base::duration idle_limit = std::max<base::duration>(timeout, min_idle_time);
+  for (bool keep_alive = true; keep_alive; idle_limit = idle_timeout) {
+    while (link.input().empty()) {
+      const auto deadline = head_deadline(*from, idle_limit);
+      if (link.has_input_ended() || now() >= deadline) co_return;
+      co_await from->changed.wait_until(deadline);
+    }
+    keep_alive = co_await serve_request(from);
+    while (link.is_sending()) {
+      if (now() >= link.last_activity() + timeout) co_return;
+      co_await from->changed.wait_until(link.last_activity() + timeout);
+    }
+    from->current.reset();
+    if (link.error()) co_return;
+    set_idle(from, true);
+  }
+
+  link.set_reset_on_close(false);
+  link.end_output();
+  for (const auto end = now() + linger_time; !link.has_input_ended() && now() < end;) {
+    link.consume(link.input().size());
+    co_await from->changed.wait_until(end);
+  }
+}
+
+/// Returns whether the connection may carry another request.
+awaitable<bool> front_end::serve_request(client_list::iterator from) {
+  connection& link = *from->link;
+  const base::duration timeout = router_.options.response_timeout;
+  incoming_request request({router_.secret, from->ip, host_, router_.options.max_buffered_body});
+  set_idle(from, true);  // A request's first byte restarts the time.
+
+  std::optional<http_error> error;
+  while (true) {
+    link.consume(request.feed(link.input()));
+    error = request.error();
+    if (error || request.is_routable()) break;
+    // Some clients send an empty line after a body. It doesn't begin another request.
+    if (!request.has_head() && link.input().empty()) co_return true;
+    if (request.take_expectation()) link.send("HTTP/1.1 100 Continue\r\n\r\n");
+    const auto deadline = request.has_head()
+                              ? std::max(from->idle_since, link.last_activity()) + timeout
+                              : head_deadline(*from, timeout);
+    if (link.has_input_ended()) error = http_error{400, "the request is incomplete"};
+    if (now() >= deadline) error = http_error{408, "timed out waiting for the request"};
+    if (error) break;
+    link.acknowledge();
+    co_await from->changed.wait_until(deadline);
+  }
+
+  set_idle(from, false);
+  from->current = std::make_unique<exchange>(router_, link, from->changed, std::move(request));
+  if (error) co_return from->current->reject(*error);
+  co_return co_await from->current->run();
+}
+
+/// A closing router waits only briefly for the next request.
+base::time_point front_end::head_deadline(const client& from, base::duration timeout) const {
+  return from.idle_since + (router_.stage == router_stage::closing ? min_idle_time : timeout);
+}
+
+void front_end::set_idle(client_list::iterator which, bool is_idle) {
+  client_list& target = is_idle ? idle_ : busy_;
+  target.splice(target.end(), list_of(*which), which);
+  which->idle_since = is_idle ? now() : base::never;
+}
+
+front_end::client_list& front_end::list_of(const client& which) noexcept {
+  return which.idle_since == base::never ? busy_ : idle_;
+}
+
+void front_end::wake_all() {
+  for (client& each : busy_)
+    each.changed.notify();
+  if (router_.stage != router_stage::closing) return;
+  for (client& each : idle_)
+    each.changed.notify();
+  std::error_code ignored;
+  acceptor_.cancel(ignored);
+}
+
+void front_end::abort() {
+  std::error_code ignored;
+  acceptor_.close(ignored);
+  for (client_list* const list : {&idle_, &busy_})
+    for (client& each : *list)
+      each.link->abort();
+}
+
+std::size_t front_end::count_transfers() const {
+  return static_cast<std::size_t>(std::ranges::count_if(
+      busy_, [](const client& each) { return each.current && each.current->is_transferring(); }));
+}
+
+}  // namespace lifering::http_detail

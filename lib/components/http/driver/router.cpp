@@ -1,0 +1,283 @@
+// The router's thread, and its part in the member's life: serving, health and the leave.
+#include <sys/resource.h>
+
+#include <future>
+#include <lifering/http.hpp>
+#include <tuple>
+
+#include "base/option_checks.hpp"
+#include "base/run_catching.hpp"
+#include "base/system/clock_and_seed.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
+#include "http/driver/front_end.hpp"
+// Asio 1.18 needs <utility>, so its headers come last.
+#include <asio/co_spawn.hpp>
+#include <asio/post.hpp>
+
+namespace lifering {
+namespace http_detail {
+namespace {
+
+constexpr auto maintenance_interval = 100ms;
+constexpr auto check_interval = 1s;
+
+std::string address_option(const http_options& options) {
+  return options.service.empty() ? "options::service"
+                                 : "options::services[" + base::quoted(options.service) + ']';
+}
+
+/// The address as it was configured. In the member's record, a wildcard has been replaced.
+endpoint listening_address(const cluster& member, const http_options& options) {
+  const lifering::options& settings = monitor(member).settings();
+  const std::string_view text = options.service.empty()
+                                    ? settings.service
+                                    : service_entry(settings.services, options.service);
+  const endpoint address = endpoint::parse(text).value_or(endpoint{});
+  const endpoint server = *endpoint::parse(options.server);
+  base::option_checks checks;
+  checks.require(address.port != 0, errc::invalid_address, [&] {
+    return address_option(options) + " is " + base::quoted(text) +
+           ", but the HTTP router must listen there: expected IP:PORT, such as \"0.0.0.0:8080\"";
+  });
+  const bool is_loop =
+      address == server || (address.is_unspecified() && address.port == server.port);
+  checks.require(!is_loop, errc::invalid_option, [&] {
+    return "http_options::server is " + base::quoted(options.server) +
+           ", where the router itself listens; move your server to another port";
+  });
+  throw_if(checks.result());
+  return address;
+}
+
+/// A request can take three descriptors of this process. But not every connection may have a
+/// request, so some descriptors remain for gossip and the application.
+std::size_t connection_limit(const http_options& options) {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  return static_cast<std::size_t>(std::min<rlim_t>(options.max_connections, files.rlim_cur / 3));
+}
+
+std::string random_secret() {
+  return std::to_string(base::random_seed()) + std::to_string(base::random_seed());
+}
+
+}  // namespace
+
+class router_driver final : component {
+ public:
+  router_driver(cluster& member, const http_options& options)
+      : router_{member, options, random_secret(), admission(connection_limit(options))},
+        front_end_(router_, listening_address(member, options), address_option(options)) {
+    member.update({.services = {{secret_service, router_.secret}}});
+    member.ring(options.service);  // The first call can throw.
+    thread_ =
+        base::start_thread("lifering-http", base::signal_mask::of_this_thread(), [this] { run(); });
+    extension_.attach(*this, "http");
+    failure_listener_ = member.on_event([this](const member_event& event) {
+      if (event.kind != event_kind::failed) return;
+      asio::post(router_.io, [this, name = event.subject.name] {
+        router_.peers.on_declared_failed(name);
+        front_end_.wake_all();
+      });
+    });
+  }
+
+  ~router_driver() override { close(0s); }
+
+  const base::fork_detector process{};
+
+  result<> serve(const std::function<bool()>& is_healthy) {
+    const auto promise = std::make_shared<std::promise<result<>>>();
+    std::future<result<>> terminated = promise->get_future();
+    router_.member.wait_for_termination(
+        [promise](result<> outcome) { promise->set_value(std::move(outcome)); });
+    for (base::duration pause{}; terminated.wait_for(pause) == std::future_status::timeout;) {
+      const auto next_check = now() + check_interval;
+      run_check(is_healthy);
+      pause = next_check - now();
+    }
+    close(router_.options.response_timeout);
+    return terminated.get();
+  }
+
+ private:
+  // On the application's threads.
+
+  /// The router's thread reports the health, because the check may hang together with the server.
+  void run_check(const std::function<bool()>& is_healthy) {
+    const auto deadline = now() + router_.options.hang_timeout;
+    asio::post(router_.io, [this, deadline] { check_deadline_ = deadline; });
+    bool passed = false;
+    const result<> returned = base::run_catching([&] { passed = !is_healthy || is_healthy(); });
+    asio::post(router_.io, [this, returned, passed = passed && now() < deadline] {
+      check_deadline_ = base::never;
+      has_check_passed_ = passed;
+      router_.maintainer.notify();
+      if (returned) return;
+      router_.warn(log_topic::exception,
+                   [&] { return "The health check threw: " + returned.message(); });
+    });
+  }
+
+  void close(base::duration timeout) {
+    if (!thread_.joinable()) return;
+    failure_listener_.remove();
+    extension_.detach(*this);
+    asio::post(router_.io, [this, timeout] {
+      router_.stage = router_stage::closing;
+      abort_at_ = now() + timeout;
+      router_.maintainer.notify();
+    });
+    thread_.join();
+  }
+
+  // On any thread.
+
+  /// The delay is a handoff that the leave waits for. A member that had left would forward requests
+  /// with a ring that is no longer updated.
+  void on_leave(std::chrono::milliseconds timeout) override {
+    const base::unique_lock lock(mutex_);
+    // The margin keeps the delay from making the handoff time out.
+    const auto delay = has_served_ ? std::min(timeout - 1s, router_.options.shutdown_delay) : 0ms;
+    delay_end_ = std::min(delay_end_, now() + delay);
+    extension_.report(*this, delay > 0ms ? std::optional(component_report{}) : std::nullopt);
+  }
+
+  // On the router's thread.
+
+  void run() {
+    keep_running([this] { return front_end_.accept(); });
+    keep_running([this] { return maintain(); });
+    while (true) {
+      const result<> ended = base::run_catching([this] { router_.io.run(); });
+      if (ended) return;
+      router_.warn(log_topic::exception, [&] {
+        return "The HTTP router continues after an exception: " + ended.message();
+      });
+    }
+  }
+
+  /// Starts a coroutine, and starts it again if it throws, as when memory is short.
+  void keep_running(const std::function<awaitable<void>()>& task) {
+    asio::co_spawn(router_.io, task(), [this, task](const std::exception_ptr& thrown) {
+      if (!thrown) return;
+      keep_running(task);
+      std::rethrow_exception(thrown);
+    });
+  }
+
+  awaitable<void> maintain() {
+    local_server& server = router_.server;
+    while (!front_end_.is_finished()) {
+      server.maintain(server.are_all_workers_busy() ? front_end_.count_transfers() : 0);
+      router_.peers.maintain();
+      if (router_.stage != router_stage::closing) {
+        report_health();
+        report_condition();
+      }
+      wake_requests_after_change();
+      if (now() >= abort_at_) front_end_.abort();
+      co_await router_.maintainer.wait_until(now() + maintenance_interval);
+    }
+    router_.io.stop();
+  }
+
+  /// This polls the ring, because a listener of the application could delay an event.
+  void wake_requests_after_change() {
+    const conditions current{router_.member.ring(router_.options.service).version(),
+                             router_.server.state(), router_.server.recoveries(), router_.stage};
+    if (std::exchange(seen_, current) != current) front_end_.wake_all();
+  }
+
+  void report_health() {
+    if (now() >= check_deadline_) has_check_passed_ = false;
+    const auto server = router_.server.state();
+    if (!has_check_passed_.has_value() || server == hang_detector::state::starting) return;
+    const bool is_good = *has_check_passed_ && server == hang_detector::state::responsive;
+    if (std::exchange(reported_health_, is_good) != is_good)
+      monitor(router_.member).set_health(is_good);
+    // If the member is rejected, it leaves, and serve() returns the error.
+    if (is_good && !has_served_.exchange(true))
+      router_.member.serve_when_joined([](const result<>&) {});
+  }
+
+  void report_condition() {
+    const bool is_hung = router_.server.state() == hang_detector::state::hung;
+    if (std::exchange(was_hung_, is_hung) != is_hung) {
+      extension_.log(is_hung ? log_level::warning : log_level::info,
+                     is_hung ? "HTTP requests are waiting: " + router_.server.describe_hang() + '.'
+                             : "The HTTP server is responding.");
+    }
+
+    const member_phase phase = router_.member.self().phase;
+    const base::unique_lock lock(mutex_);
+    component_report report{.settled_in = phase, .degraded = is_hung};
+    if (is_hung) report.summary = router_.server.describe_hang();
+    if (delay_end_ != base::never) {
+      router_.stage = router_stage::leaving;
+      if (now() < delay_end_) report.settled_in.reset();
+    }
+    // Without a report, a drain doesn't wait for this component.
+    const bool has_news = is_hung || !report.settled_in;
+    extension_.report(*this, has_news ? std::optional(std::move(report)) : std::nullopt);
+  }
+
+  /// What waiting requests depend on.
+  using conditions = std::tuple<std::uint64_t, hang_detector::state, std::uint64_t, router_stage>;
+
+  router_context router_;
+  const extension extension_{router_.member};
+  front_end front_end_;
+  conditions seen_{};
+  std::optional<bool> has_check_passed_;  ///< Empty until the first check has ended.
+  base::time_point check_deadline_ = base::never;
+  bool reported_health_ = true;
+  bool was_hung_ = false;
+  base::time_point abort_at_ = base::never;
+
+  std::atomic<bool> has_served_{false};
+  base::mutex mutex_;  ///< Also keeps an older report from overwriting that of on_leave().
+  base::time_point delay_end_ LIFERING_GUARDED_BY(mutex_) = base::never;
+
+  listener failure_listener_;
+  std::jthread thread_;
+};
+
+}  // namespace http_detail
+
+std::optional<problem> http_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks checks;
+  const endpoint address = endpoint::parse(server).value_or(endpoint{});
+  checks.require(address.port != 0 && !address.is_unspecified(), errc::invalid_option, [&] {
+    return "http_options::server is " + base::quoted(server) +
+           ", but must be the IP:PORT of your server, such as \"127.0.0.1:8081\"";
+  });
+  checks.require(workers > 0, errc::invalid_option, [] {
+    return "http_options::workers is 0, but must be the size of your server's thread pool, or "
+           "http_options::event_loop if its handlers never block";
+  });
+  checks.range("http_options::response_timeout", response_timeout, 100ms, 24h);
+  checks.range("http_options::hang_timeout", hang_timeout, 500ms, 24h);
+  checks.range("http_options::shutdown_delay", shutdown_delay, 0ms, 24h);
+  checks.range("http_options::max_buffered_body", max_buffered_body, 0, 1U << 30U);
+  checks.range("http_options::max_connections", max_connections, 16, 1'000'000);
+  return checks.result();
+}
+
+http_router::http_router(cluster& member, http_options options) {
+  throw_if(options.validate());
+  driver_ = std::make_unique<http_detail::router_driver>(member, options);
+}
+
+http_router::~http_router() {
+  if (driver_->process.is_forked_child()) base::leak_on_purpose(std::move(driver_));
+}
+
+result<> http_router::serve(const std::function<bool()>& is_healthy) {
+  return driver_->serve(is_healthy);
+}
+
+}  // namespace lifering

@@ -1,0 +1,58 @@
+// Decides whether the application's server is hung, and when to probe it.
+#pragma once
+
+#include <algorithm>
+#include <utility>
+
+#include "base/time.hpp"
+
+namespace lifering::http_detail {
+
+class hang_detector {
+ public:
+  enum class state { starting, responsive, hung };
+
+  /// A longer gap between two calls of advance() means that the whole process was paused. The
+  /// server could not respond meanwhile, so the excess doesn't count.
+  static constexpr std::chrono::milliseconds max_step{250};
+
+  hang_detector(base::duration timeout, base::time_point now) noexcept
+      : timeout_(timeout), last_advance_(now) {}
+
+  void on_response() noexcept {
+    state_ = state::responsive;
+    silence_ = {};
+  }
+
+  /// A server that is starting has the whole timeout to open its port.
+  void on_refusal() noexcept {
+    if (state_ == state::responsive) state_ = state::hung;
+  }
+
+  /// If all workers are receiving or sending bodies, none can respond, and none hangs.
+  void advance(base::time_point now, bool are_all_workers_transferring) noexcept {
+    silence_ += std::min<base::duration>(now - std::exchange(last_advance_, now), max_step);
+    if (are_all_workers_transferring) silence_ = {};
+    if (silence_ >= timeout_) state_ = state::hung;
+  }
+
+  state current() const noexcept { return state_; }
+
+  bool needs_probe() const noexcept {
+    return state_ != state::responsive ||
+           silence_ >= std::min<base::duration>(timeout_ / 5, std::chrono::seconds(1));
+  }
+
+  /// The probes pile up in the queue of a hung server, so they become rarer.
+  base::duration probe_timeout() const noexcept {
+    return std::max(timeout_, std::min<base::duration>(silence_, std::chrono::minutes(1)));
+  }
+
+ private:
+  base::duration timeout_;
+  base::time_point last_advance_;
+  base::duration silence_{};
+  state state_ = state::starting;
+};
+
+}  // namespace lifering::http_detail

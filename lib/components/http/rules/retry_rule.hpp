@@ -1,0 +1,67 @@
+// Decides whether one request is sent again after a failed attempt, and else which status it gets.
+#pragma once
+
+#include <algorithm>
+#include <optional>
+
+#include "base/time.hpp"
+#include "http/rules/outcome.hpp"
+
+namespace lifering::http_detail {
+
+/// How long a request may wait for an owner that can be reached. It is enough for a failed member's
+/// keys to move, and equals the default of the gRPC router.
+inline constexpr std::chrono::seconds routing_timeout{15};
+
+class retry_rule {
+ public:
+  /// A request fails when this many handlers have declined it.
+  static constexpr unsigned max_declines = 8;
+
+  explicit retry_rule(bool is_read) noexcept : is_read_(is_read) {}
+
+  /// Whether the current attempt would be repeated if it were interrupted. That is allowed only
+  /// once, because the read may be what crashes its owners.
+  bool may_resend() const noexcept { return is_read_ && !may_have_executed_; }
+
+  /// Returns the pause before the next attempt, or nothing if the request has failed.
+  std::optional<base::duration> on_failure(outcome result, base::time_point now) noexcept {
+    using namespace std::chrono_literals;
+    last_ = result;
+    switch (result) {
+      case outcome::declined:
+        if (++declines_ == max_declines) return std::nullopt;
+        // The first handler usually has only found the key. After that, the rings must differ.
+        return declines_ == 1 ? 0ms : 50ms * (1 << (declines_ - 2));
+      case outcome::not_delivered:
+      case outcome::wrong_recipient:
+        undelivered_since_ = std::min(undelivered_since_, now);
+        if (now - undelivered_since_ >= routing_timeout) return std::nullopt;
+        return std::clamp<base::duration>(now - undelivered_since_, 5ms, 100ms);
+      case outcome::rejected:
+        return std::nullopt;
+      default:
+        const bool resends = result == outcome::interrupted && may_resend();
+        may_have_executed_ = true;
+        return resends ? std::optional(0ms) : std::nullopt;
+    }
+  }
+
+  bool has_failed_before() const noexcept { return last_ != outcome::responded; }
+
+  /// The status for the client, if no further attempt follows.
+  int status() const noexcept {
+    if (last_ == outcome::bad_upload) return 400;
+    if (last_ == outcome::timed_out) return 504;
+    return may_have_executed_ ? 502 : 503;
+  }
+
+ private:
+  bool is_read_;
+  bool may_have_executed_ = false;
+  unsigned declines_ = 0;
+  outcome last_ = outcome::responded;
+  base::time_point undelivered_since_ = base::never;
+};
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,85 @@
+#include "http/wire/message.hpp"
+
+#include <algorithm>
+#include <charconv>
+
+namespace lifering::http_detail {
+namespace {
+
+const char* reason_phrase(int status) {
+  switch (status) {
+    case 400:
+      return "Bad Request";
+    case 408:
+      return "Request Timeout";
+    case 414:
+      return "URI Too Long";
+    case 421:
+      return "Misdirected Request";
+    case 431:
+      return "Request Header Fields Too Large";
+    case 501:
+      return "Not Implemented";
+    case 502:
+      return "Bad Gateway";
+    case 503:
+      return "Service Unavailable";
+    case 504:
+      return "Gateway Timeout";
+    default:
+      return "";
+  }
+}
+
+}  // namespace
+
+bool equals_ignoring_case(std::string_view a, std::string_view b) noexcept {
+  const auto lower = [](char each) { return each >= 'A' && each <= 'Z' ? each - 'A' + 'a' : each; };
+  return std::ranges::equal(a, b, {}, lower, lower);
+}
+
+const std::string* find_header(const header_list& headers, std::string_view name) noexcept {
+  for (const auto& [each, value] : headers)
+    if (equals_ignoring_case(each, name)) return &value;
+  return nullptr;
+}
+
+std::string take_header(header_list& headers, std::string_view name) {
+  std::string values;
+  std::erase_if(headers, [&](const auto& each) {
+    if (!equals_ignoring_case(each.first, name)) return false;
+    if (!values.empty() && !each.second.empty()) values += ", ";
+    values += each.second;
+    return true;
+  });
+  return values;
+}
+
+void append_header(std::string& out, std::string_view name, std::string_view value) {
+  out.append(name).append(": ").append(value).append("\r\n");
+}
+
+void append_body(std::string& out, std::string_view piece, bool is_chunked, bool is_last) {
+  if (!is_chunked) {
+    out += piece;
+    return;
+  }
+  if (!piece.empty()) {
+    char size[16];
+    out.append(size, std::to_chars(size, std::end(size), piece.size(), 16).ptr);
+    out.append("\r\n").append(piece).append("\r\n");
+  }
+  if (is_last) out += "0\r\n\r\n";
+}
+
+message response_for(const http_error& error) {
+  message response{.status = error.status,
+                   .reason = reason_phrase(error.status),
+                   .headers = {{"Content-Type", "text/plain"}},
+                   .content_length = error.cause.size() + 1,
+                   .body = error.cause + '\n'};
+  if (error.status == 503) response.headers.emplace_back(not_executed_header, "1");
+  return response;
+}
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,193 @@
+#include "http/wire/request.hpp"
+
+#include <sodium/utils.h>
+
+#include <algorithm>
+
+#include "base/base64.hpp"
+#include "base/percent_encoding.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+/// The limit of nginx and of cpp-httplib. After a longer line, older versions of cpp-httplib parse
+/// the rest of the request as another request.
+constexpr std::size_t max_request_line = 8 << 10;
+
+constexpr std::string_view websocket_headers = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
+
+bool is_host_character(char each) {
+  return base::is_unreserved(each) || each == ':' || each == '[' || each == ']' || each == '%';
+}
+
+/// Whether the target is a path, `*`, or a URL on this host; see RFC 9112, section 3.2.
+bool is_target_on(std::string_view host, const http_request& request) {
+  const std::string_view target = request.target;
+  if (target.starts_with('/')) return true;
+  if (target == "*") return request.method == "OPTIONS";
+  if (!target.starts_with("http://") && !target.starts_with("https://")) return false;
+  const std::string_view rest = target.substr(target.find('/') + 2);
+  return equals_ignoring_case(rest.substr(0, rest.find_first_of("/?")), host);
+}
+
+void append_headers(std::string& out, const header_list& headers,
+                    std::optional<std::uint64_t> content_length, bool is_chunked) {
+  for (const auto& [name, value] : headers)
+    append_header(out, name, value);
+  if (content_length) append_header(out, "Content-Length", std::to_string(*content_length));
+  if (is_chunked) append_header(out, "Transfer-Encoding", "chunked");
+}
+
+}  // namespace
+
+std::size_t incoming_request::feed(std::string_view bytes) {
+  const bool had_head = has_head();
+  const std::size_t used = parser_->feed(bytes);
+  if (has_head() && !had_head) on_head();
+  if (!buffered_.is_body_truncated) buffer_body();
+  return used;
+}
+
+void incoming_request::on_head() {
+  message& head = parser_->parsed;
+  buffered_.method = std::move(head.method);
+  buffered_.target = std::move(head.target);
+  buffered_.headers = std::move(head.headers);
+  expects_continue_ = !take_header(buffered_.headers, "Expect").empty() && !head.is_http_1_0;
+  identify_sender();
+  if (from_ == sender::client) {
+    parser_->check_head(application_limits);
+    // Many frameworks return only the first line of a header.
+    std::string chain = take_header(buffered_.headers, "X-Forwarded-For");
+    chain.append(chain.empty() ? "" : ", ").append(context_.sender_ip);
+    buffered_.headers.emplace_back("X-Forwarded-For", std::move(chain));
+  }
+  if (!error()) parser_->error = check_target_and_host();
+}
+
+void incoming_request::identify_sender() {
+  const std::string secret = take_header(buffered_.headers, forwarded_header);
+  const std::string key = take_header(buffered_.headers, key_header);
+  const bool may_resend = !take_header(buffered_.headers, resend_header).empty();
+  if (secret.empty()) return;
+  const bool is_ours = secret.size() == context_.secret.size() &&
+                       sodium_memcmp(secret.data(), context_.secret.data(), secret.size()) == 0;
+  from_ = is_ours ? sender::peer : sender::misdirected_peer;
+  if (is_ours) forwarded_ = {base::from_base64(key).value_or(""), may_resend};
+}
+
+/// The key function and the server must see the same host.
+std::optional<http_error> incoming_request::check_target_and_host() {
+  if (buffered_.method == "CONNECT") return http_error{501, "CONNECT is not supported"};
+  const std::size_t line_size =
+      buffered_.method.size() + buffered_.target.size() + std::string_view("  HTTP/1.1\r\n").size();
+  if (line_size > max_request_line) {
+    return http_error{414,
+                      "the request line exceeds " + std::to_string(max_request_line) + " bytes"};
+  }
+
+  header_list& headers = buffered_.headers;
+  if (parser_->parsed.is_http_1_0 && find_header(headers, "Host") == nullptr)
+    headers.emplace_back("Host", context_.default_host);
+  const auto is_host = [](const auto& each) { return equals_ignoring_case(each.first, "Host"); };
+  if (std::ranges::count_if(headers, is_host) != 1)
+    return http_error{400, "expected exactly one Host header"};
+  const std::string& host = *find_header(headers, "Host");
+  if (!std::ranges::all_of(host, is_host_character))
+    return http_error{400, "invalid Host header: expected a host and an optional port"};
+  if (!is_target_on(host, buffered_))
+    return http_error{400,
+                      "invalid target: expected a path, or a URL that matches the Host header"};
+  return std::nullopt;
+}
+
+void incoming_request::buffer_body() {
+  std::string& arrived = parser_->parsed.body;
+  const std::size_t room = context_.max_buffered_body - buffered_.body.size();
+  buffered_.body.append(arrived, 0, room);
+  arrived.erase(0, room);
+  buffered_.is_body_truncated = has_more_body_ = !arrived.empty();
+}
+
+bool incoming_request::is_read() const noexcept {
+  return buffered_.method == "GET" || is_head() || buffered_.method == "OPTIONS";
+}
+
+bool incoming_request::is_websocket() const noexcept {
+  const message& head = parser_->parsed;
+  return head.upgrades_to_websocket && !head.is_http_1_0 && buffered_.method == "GET" &&
+         !has_body();
+}
+
+std::string incoming_request::format_for_server(bool keep_alive) const {
+  return format(keep_alive || is_websocket() ? "" : "Connection: close\r\n");
+}
+
+std::string incoming_request::format_for_peer(std::string_view secret,
+                                              const forwarding& how) const {
+  std::string headers;
+  append_header(headers, forwarded_header, secret);
+  append_header(headers, key_header, base::to_base64(how.key));
+  if (how.may_resend) append_header(headers, resend_header, "1");
+  return format(headers);
+}
+
+std::string incoming_request::format(std::string_view more_headers) const {
+  std::optional<std::uint64_t> length = parser_->parsed.content_length;
+  // Some servers wait for the body of a write unless it has a length, even of 0.
+  if (!buffered_.is_body_truncated && (has_body() || !is_read())) length = buffered_.body.size();
+  const bool is_chunked = buffered_.is_body_truncated && !length;
+
+  std::string out;
+  out.reserve(512 + buffered_.body.size());
+  out.append(buffered_.method).append(" ").append(buffered_.target).append(" HTTP/1.1\r\n");
+  append_headers(out, buffered_.headers, length, is_chunked);
+  if (is_websocket()) out += websocket_headers;
+  out.append(more_headers).append("\r\n");
+  append_body(out, buffered_.body, is_chunked, false);
+  return out;
+}
+
+std::string incoming_request::take_more_body() {
+  std::string out;
+  if (!has_more_body_ || error()) return out;
+  message& request = parser_->parsed;
+  append_body(out, request.body, request.has_unsized_body, parser_->is_done);
+  request.body.clear();
+  has_more_body_ = !parser_->is_done;
+  return out;
+}
+
+bool incoming_request::is_chunked(const message& response) const noexcept {
+  return response.has_unsized_body && !parser_->parsed.is_http_1_0;
+}
+
+std::string incoming_request::format_response_head(const message& response, bool keep_alive) const {
+  const bool is_http_1_0 = parser_->parsed.is_http_1_0;
+  std::string out;
+  out.reserve(512 + response.body.size());
+  out.append(is_http_1_0 ? "HTTP/1.0 " : "HTTP/1.1 ").append(std::to_string(response.status));
+  out.append(" ").append(response.reason).append("\r\n");
+  append_headers(out, response.headers, response.content_length, is_chunked(response));
+  if (response.status == 101) {
+    out += websocket_headers;
+  } else if (keep_alive == is_http_1_0) {  // This differs from the version's default.
+    append_header(out, "Connection", keep_alive ? "keep-alive" : "close");
+  }
+  out += "\r\n";
+  return out;
+}
+
+std::string format_probe(std::string_view host, std::string_view secret) {
+  std::string out = "OPTIONS / HTTP/1.1\r\nUser-Agent: lifering-probe\r\nConnection: close\r\n";
+  append_header(out, "Host", host);
+  if (!secret.empty()) append_header(out, forwarded_header, secret);
+  return out + "\r\n";
+}
+
+}  // namespace lifering::http_detail
+
+std::string lifering::http_request::header(std::string_view name) const {
+  const std::string* const value = http_detail::find_header(headers, name);
+  return value != nullptr ? *value : std::string();
+}

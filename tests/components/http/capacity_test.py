@@ -1,0 +1,124 @@
+"""One tenant, member or client must not take the workers or connections that the others need. See routers.py."""
+import resource
+import time
+
+from routers import IS_SANITIZED, MIB, Cluster, eventually, main
+
+
+class Workers(Cluster):
+    def test_a_key_gets_half_of_the_workers_wherever_its_requests_enter(self):
+        _, second = self.start(WORKERS=8)
+        self.script = self.hold
+        busy = [self.begin("POST /held", at=member.address) for member in self.members * 10]
+        eventually(lambda: len(self.seen) >= 4)
+        self.assertEqual(self.call("GET /", key=self.keys_of(second, 2)[1]), (200, "m2"))
+        self.assertEqual(len(self.seen), 5)
+        self.released.set()
+        self.assertEqual({each.response() for each in busy}, {(200, "m2")})
+
+    def test_a_worker_stays_taken_after_its_request_was_abandoned_or_has_timed_out(self):
+        self.start(1)
+        self.start(1, WORKERS=4, RESPONSE_TIMEOUT_MS=3000)
+        self.script = self.hold
+        impatient, patient = self.begin("GET /held"), self.begin("GET /held")
+        eventually(lambda: len(self.seen) == 2)
+        impatient.reset()
+        self.assertEqual(patient.response()[0], 504)
+        self.assertEqual(self.call("GET /"), (503, "timed out waiting for a worker\n"))
+        self.released.set()
+        eventually(lambda: self.call("GET /") == (200, "m2"))
+
+    def test_a_burst_succeeds_although_it_exceeds_the_workers_and_the_backlog_of_cpp_httplib(self):
+        self.start(SERVER="blocking", WORKERS=32)
+        clients = [self.begin(f"{method} /count?ms=20&id={i}", key=i, at=member.address)
+                   for i in range(50) for method in ("GET", "POST") for member in self.members]
+        self.assertEqual(({each.response()[0] for each in clients}, len(self.journal())), ({200}, 100))
+
+
+class Connections(Cluster):
+    def rejected(self, clients, count):
+        eventually(lambda: sum(each.has_input() for each in clients) >= count)
+        self.assertEqual([each.response()[0] for each in clients if each.has_input()], [503] * count)
+
+    def test_requests_that_wait_for_one_member_leave_room_for_the_others_and_for_peers(self):
+        first, second, third = self.start(3, MAX_CONNECTIONS=64)
+        self.script = self.hold
+        self.rejected([self.begin("GET /held") for _ in range(20)], 4)
+        self.rejected([self.begin("GET /held", key=key) for key in self.keys_of(second, 21)[1:]], 12)
+        self.assertEqual(self.call("GET /", key=third.key), (200, "m3"))
+        self.assertEqual(self.call("GET /", key=first.key, at=third.address), (200, "m1"))
+
+    def test_clients_that_have_gone_free_their_places(self):
+        first, _ = self.start(MAX_CONNECTIONS=64)
+        self.script = self.hold
+        clients = [self.begin("GET /held") for _ in range(20)]
+        self.rejected(clients, 4)
+        for client in clients:
+            client.reset()
+        eventually(lambda: self.call("GET /") == (200, "m2"))
+
+    def test_clients_cannot_keep_the_last_quarter_of_the_connections(self):
+        self.start(1, MAX_CONNECTIONS=16)
+        kept = 0
+        for _ in range(20):
+            client = self.begin("GET /", key="k")
+            self.assertEqual(client.response()[0], 200)
+            if client.headers["Connection"] == "close":
+                client.close()
+            else:
+                kept += 1
+        self.assertEqual(kept, 12)
+
+    def test_full_routers_do_not_wait_for_each_other(self):
+        first, second = self.start(MAX_CONNECTIONS=32)
+        self.script = lambda request: (time.sleep(0.2), request.respond())
+        clients = [self.begin("POST /", key=i, version="1.0", at=member.address) for i in range(50) for member in self.members]
+        statuses = []
+        for client in clients:
+            with client:
+                statuses.append(client.response()[0])
+        self.assertLessEqual(set(statuses), {200, 503})
+        self.assertEqual(statuses.count(200), len(self.seen))
+
+    def test_stalled_clients_displace_each_other_but_neither_streams_nor_large_uploads(self):
+        first, _ = self.start(FILES=192)
+
+        def script(request):
+            request.send(f"HTTP/1.1 200 OK|Content-Type: text/event-stream||{len(request.body())}", then_close=True)
+            if request.path == "/held":
+                self.released.wait()
+
+        self.script = script
+        stream = self.begin("GET /held")
+        upload = self.connect(self.head("PUT /", f"Content-Length: {MIB}|") + "x" * (MIB // 2))
+        eventually(lambda: len(self.seen) == 2)
+        stalled = [self.connect(text) for text in ("", "GET /", self.head("POST /", "Content-Length: 9|") + "x") * 50]
+        self.assertEqual(self.call("GET /"), (200, "0"))
+        self.assertLess(first.descriptors(), 110)
+        eventually(lambda: "ulimit -n" in first.log())
+        stalled[-1].sendall(b"x" * 8)
+        upload.sendall(b"x" * (MIB // 2))
+        self.released.set()
+        self.assertEqual([each.response() for each in (stalled[-1], upload, stream)], [(200, "9"), (200, str(MIB)), (200, "0")])
+
+    def test_slow_clients_are_disconnected(self):
+        self.start(1, RESPONSE_TIMEOUT_MS=2000)
+        upload = self.head("POST /", f"Content-Length: {MIB}|", "k")
+        silent, dripping, buffered, streamed = map(self.connect, ("", "GET /", upload + "x", upload + "x" * 70000))
+        eventually(lambda: dripping.has_input() or dripping.sendall(b"x"))
+        self.assertEqual([each.response()[0] for each in (silent, dripping, buffered)], [0, 408, 408])
+        self.assertEqual(streamed.response(), (400, "the request's body is invalid or incomplete\n"))
+
+    def test_idle_connections_take_little_memory_and_leave_the_server_descriptors_for_select(self):
+        if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 4096:
+            self.skipTest("the limit of file descriptors is below 4,096")
+        only, = self.start(1, SERVER="blocking", WORKERS=8)
+        before = only.peak_memory()
+        for _ in range(1200):
+            self.connect()
+        self.assertEqual(self.call("POST /count", key="k"), (200, "m1"))
+        if not IS_SANITIZED:
+            self.assertLess(only.peak_memory() - before, 1200 * 16384)
+
+
+main()

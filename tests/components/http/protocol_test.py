@@ -1,0 +1,241 @@
+"""What passes through two routers, byte by byte, with hostile clients and careless servers. See routers.py."""
+import contextlib
+import hashlib
+import os
+import random
+import socket
+import time
+
+from routers import CLIENT_IP, HOST, IS_SANITIZED, MIB, OK, PATIENCE, Cluster, crlf, eventually, fetch, main
+
+CLOSE = "Connection: close|"
+CHUNKED = "Transfer-Encoding: chunked|"
+UPGRADE = "Connection: Upgrade|Upgrade: websocket|"
+
+
+def respond_with_digest(request):
+    request.respond(text=hashlib.sha1(request.body()).hexdigest())
+
+
+class Headers(Cluster):
+    def test_end_to_end_headers_pass_unchanged_and_hop_by_hop_headers_are_removed(self):
+        kept = f"Host: h|x-TENANT: {self.start()[1].key}|Cookie: a=%3B%20+|Cookie: b|X-Z: %0d%0a|X-Raw: \xe4\t\xff|X-Empty: |Range: bytes=0-0|"
+        removed = "Connection: close, Upgrade|Keep-Alive: 5|Upgrade: h2c|TE: trailers|Lifering-Key: forged|"
+        forged = "Lifering-Outcome: rejected|Lifering-Not-Executed: 1|"
+        self.script = lambda request: request.send(f"HTTP/1.1 299 Odd|{removed}{forged}{kept}Content-Length: 2||ok")
+        line = "PURGE /a%2F/../?q=%20+ HTTP/1.1|"
+        self.assertEqual(self.connect(f"{line}{removed}{kept}|").rest(), f"HTTP/1.1 299 Odd|{kept}Content-Length: 2|{CLOSE}|ok")
+        self.assertEqual(self.seen, [f"{line}{kept}X-Forwarded-For: {CLIENT_IP}|Content-Length: 0|{CLOSE}"])
+
+    def test_a_client_cannot_remove_the_headers_of_its_load_balancer(self):
+        self.start()
+        balancer = self.haproxy("option forwardfor", "http-request set-header X-External 1", "source 127.0.0.98")
+        self.call("GET /", "X-Forwarded-For: 10.1.1.1|Connection: X-Forwarded-For, X-External, Host|", at=balancer)
+        self.assertRegex(self.seen[0], rf"\|host: h\|x-tenant: \w+\|x-external: 1\|X-Forwarded-For: 10.1.1.1, {CLIENT_IP}, 127.0.0.98\|$")
+
+    def test_heads_and_keys_have_the_same_limits_on_every_member(self):
+        for key in [member.key for member in self.start()]:
+            room = 16384 - len(crlf(self.head("GET /", "X: |", key)))
+            statuses = [self.call("GET /", headers, key=key)[0] for headers in ("X:|" * 126, "X:|" * 127, f"X: {'x' * room}|", f"X: {'x' * room}x|")]
+            self.assertEqual(statuses, [200, 431, 200, 431])
+        self.assertEqual({self.call("GET /", f"X: {'x' * 12000}|", key=f"{i:4096}".replace(" ", "\xff"))[1] for i in range(20)}, {"m1", "m2"})
+        self.assertEqual(self.call("GET /", key="k" * 4097)[0], 400)
+        self.script = lambda request: request.respond(302, f"Location: {'x' * int(request.path[1:])}|")
+        for member in self.members:
+            self.assertEqual([self.call(f"GET /{size}", key=member.key)[0] for size in (16330, 16400)], [302, 502])
+
+    def test_a_wildcard_address_serves_both_ip_families(self):
+        with socket.socket(socket.AF_INET6) as reserved:
+            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+            except OSError:
+                self.skipTest("this host has no IPv6")
+            reserved.bind(("::", 0))
+            port = reserved.getsockname()[1]
+            self.start(1)
+            first, second = self.start(1, LIFERING_SERVICE=f"[::]:{port}")
+        self.assertEqual(self.call("GET /"), (200, "m2"))
+        self.assertEqual(self.call("GET /", at=f"{HOST}:{port}"), (200, "m2"))
+        self.assertEqual(fetch(f"[::1]:{port}", "/", headers={"X-Tenant": first.key}), (200, b"m1"))
+        self.assertEqual([head.split()[-1] for head in self.seen], [f"{CLIENT_IP}|", f"{CLIENT_IP}|", "::1|"])
+
+
+class InvalidRequests(Cluster):
+    def test_an_ambiguous_oversized_or_forged_request_reaches_no_server(self):
+        self.start()
+        for headers in (f"Content-Length: 3|{CHUNKED}", f"{CHUNKED}Content-Length: 3|", "Content-Length: 3|Content-Length: 4|",
+                        "Content-Length: +3|", "Content-Length : 3|", f"Content-Length: {2 ** 64 + 5}|", CHUNKED * 2,
+                        "Transfer-Encoding: xchunked|Content-Length: 5|", "Transfer-Encoding: gzip, chunked|",
+                        "Transfer-Encoding: chunked, identity|", f"Transfer-Encoding: x|{CHUNKED}", f"{CHUNKED}Transfer-Encoding: x|",
+                        "X: a\nContent-Length: 5|", "X: a| folded|", "X: a\rb|", "X: a\0b|", "Host: b|"):
+            received = self.connect(self.head("POST /", headers) + "0||" + self.head("GET /hidden")).rest()
+            self.assertEqual((received[:12], received.count("Content-Type")), ("HTTP/1.1 400", 1), headers)
+
+        chunked = self.head("POST /", CHUNKED)
+        for request, status in (
+                (f"{chunked}1;{'x' * 20000}|x|0||", 400), (f"{chunked}1;\nx|a|0||", 400), (f"{chunked}0|{'X: y|' * 5000}|", 400),
+                (f"{chunked}1{'0' * 16}||", 400), (f"{chunked}0|X: a| {'x' * 5000}||", 400), (chunked.replace("1.1", "1.0") + "0||", 400),
+                ("GET / HTTP/1.1||", 400), ("GET / HTTP/1.1|Host: a b/@c||", 400), (self.head("GET http://other/"), 400),
+                ("GET / HTTP/1.1\nHost: h\n\n", 400), ("PRI * HTTP/2.0||SM||", 400), (self.head(f"GET /{'x' * 9000}"), 414),
+                (self.head("CONNECT a:1"), 501), (self.head("GET /", "Lifering-Forwarded: 1|"), 421)):
+            self.assertEqual(self.connect(request).response()[0], status, request[:100])
+
+        client = self.connect("GET / HTTP/1.1|X")
+        for _ in range(33):  # A head that arrives line by line, and never ends.
+            client.sendall(crlf(f": {'x' * 1000}|X"))
+            time.sleep(0.005)
+        self.assertEqual(client.response()[0], 431)
+        self.assertEqual(self.seen, [])
+
+    def test_after_mutated_and_aborted_requests_the_members_exit_cleanly(self):
+        self.start()
+        choose = random.Random(1)
+        samples = (self.head("POST /", CHUNKED) + f"2;a|he|15000|{'x' * 0x15000}|3|llo|0|A: b||", self.head("GET /", UPGRADE) + "GET / HTTP/1.0||",
+                   self.head("PUT /", "Expect: 100-continue|Content-Length: 2|") + "ab")
+        for _ in range(300):
+            data = bytearray(crlf(choose.choice(samples)))
+            for _ in range(choose.randrange(3)):
+                data[choose.randrange(-20, 70)] = choose.choice(b"\r\n \t:;0\0\xff")
+            with contextlib.suppress(OSError), self.connect() as client:
+                client.sendall(data[:len(data) - choose.choice([0, 0, 3, 30])])
+                client.shutdown(socket.SHUT_WR)
+                choose.choice([client.rest, client.rest, client.reset])()
+        for member in self.members:
+            member.process.terminate()
+            self.assertEqual(member.process.wait(PATIENCE), 0, member.log())
+
+
+class Bodies(Cluster):
+    def test_a_body_gets_a_recomputed_length_and_pipelined_requests_keep_their_order(self):
+        self.start()
+        self.script = lambda request: request.respond(text=f"<{request.body().decode()}>")
+        client = self.connect(self.head("POST /", CHUNKED) + "1;a=b|o|2|ne|0|X-Tenant: acme||" + self.head("POST /", "Content-Length: 3, 3|") +
+                              "two|" + self.head("POST /", f"Connection: Content-Length|{CLOSE}Content-Length: 3|") + "end")
+        self.assertRegex(client.rest(), "<one>.*<two>.*<end>$")
+        self.assertEqual(len(set(self.seen)), 1)
+
+    def test_the_router_responds_to_expect_100_continue_itself(self):
+        self.start()
+        client = self.begin("PUT /", "Expect: 100-continue|Content-Length: 1|")
+        client.read_until("HTTP/1.1 100 Continue||")
+        client.sendall(b"x")
+        self.assertEqual(client.response(), (200, "m2"))
+        self.assertNotIn("Expect", self.seen[0])
+
+    def test_a_response_is_reframed_for_its_client(self):
+        self.start()
+        chunked = f"HTTP/1.1 200 OK|{CHUNKED}|2|ok|"
+        for line, version, sent, expected in (
+                ("GET /", "1.1", chunked + "0|X: y||", chunked + "0||"), ("GET /", "1.1", "HTTP/1.0 200 OK||ok", chunked + "0||"),
+                ("GET /", "1.0", chunked + "0||", "HTTP/1.0 200 OK||ok"), ("GET /", "1.1", OK * 2, OK),
+                ("HEAD /", "1.1", OK, OK[:-2]), ("GET /", "1.1", "HTTP/1.1 304 No|Content-Length: 7||", None),
+                ("GET /", "1.1", "HTTP/1.1 103 Hints||HTTP/1.1 204 No||", "HTTP/1.1 204 No||")):
+            self.script = lambda request: request.send(sent, then_close=True)
+            self.assertEqual(self.begin(line, CLOSE, version=version).rest().replace(CLOSE, ""), expected or sent)
+
+    def test_a_truncated_response_never_looks_complete(self):
+        self.start()
+        for rest in f"{CHUNKED}|4|half|", "Content-Length: 8||half", f"Content-Type: text/event-stream|{CHUNKED}|4|half|":
+            self.script = lambda request: request.send(f"HTTP/1.1 200 OK|{rest}", then_close=True)
+            self.assertEqual([self.call("GET /", version=version)[0] for version in ("1.0", "1.1")], [0, 0], rest)
+
+    def test_the_key_function_can_tell_a_truncated_body_from_a_whole_one(self):
+        for member in self.start():
+            self.assertEqual(self.call("POST /key-in-body", body=member.key), (200, member.name))
+        self.assertEqual(self.call("POST /key-in-body", body="x" * 65536), (400, "the key exceeds 4096 bytes\n"))
+        self.assertEqual(self.call("POST /key-in-body", body="x" * 65537), (400, "the request has no valid key\n"))
+
+    def test_large_bodies_pass_in_bounded_memory_even_if_their_key_moves(self):
+        first, second = self.start()
+        count, piece, before = 10 if IS_SANITIZED else 100, os.urandom(MIB), first.peak_memory() + second.peak_memory()
+        expected = hashlib.sha1(piece * count).hexdigest()
+        self.script = respond_with_digest
+        for headers, data, end in (f"Content-Length: {count * MIB}|", piece, ""), (CHUNKED, b"100000\r\n%s\r\n" % piece, "0||"):
+            client = self.begin("PUT /", headers)
+            client.sendall(data * count + crlf(end))
+            self.assertEqual(client.response(), (200, expected))
+
+        def download(request):
+            request.send(f"HTTP/1.1 200 OK|Content-Length: {count * MIB}||")
+            request.wfile.writelines([piece] * count)
+
+        self.script = download
+        clients = [self.begin("GET /") for _ in range(5)]
+        eventually(lambda: all(each.has_input() for each in clients))
+        second.query("/drain", "POST")
+        self.await_ring([first])
+        self.assertEqual(hashlib.sha1(clients[0].response()[1].encode("latin-1")).hexdigest(), expected)
+        if not IS_SANITIZED:
+            self.assertLess(first.peak_memory() + second.peak_memory() - before, 32 * MIB)
+
+    def test_an_early_response_to_an_upload_arrives(self):
+        self.start()
+        self.script = lambda request: request.respond(413)
+        for _ in range(10):
+            self.assertEqual(self.connect(self.head("PUT /", f"Content-Length: {9 * MIB}|") + "x" * MIB).response()[0], 413)
+
+
+class Streams(Cluster):
+    def stream(self, request):
+        if UPGRADE in request.head:
+            request.send(f"HTTP/1.1 101 X|{UPGRADE}|hello")
+            while data := request.rfile.read1():
+                request.wfile.write(data)
+        else:
+            request.send(f"HTTP/1.1 200 OK|Content-Type: text/event-stream|Lifering-Key: {self.members[1].key}|{CHUNKED}|5|hello|")
+            self.released.wait()
+            request.send("3|bye|0||")
+
+    def test_a_stream_is_cut_off_when_its_key_moves_but_the_response_to_a_write_completes(self):
+        first, second = self.start()
+        self.script = self.stream
+        moved = [self.begin("GET /", headers, at=member.address) for headers in (UPGRADE, "") for member in self.members]
+        moved.append(self.begin("GET /", key="", at=second.address))
+        kept, write = self.begin("GET /", UPGRADE, key=first.key, at=second.address), self.begin("POST /")
+        for client in *moved, kept, write:
+            client.read_until("hello")
+        second.query("/drain", "POST")
+        for client in moved:
+            self.assertIn(client.rest(), ("", "|"))
+        kept.sendall(b"ping")
+        kept.read_until("ping")
+        self.released.set()
+        write.read_until("bye|0||")
+        second.process.terminate()
+        self.assertEqual((kept.rest(), second.process.wait(PATIENCE)), ("", 0))
+
+
+class Reuse(Cluster):
+    def test_only_reads_without_a_body_share_a_connection_to_the_server(self):
+        self.start(1)
+        self.start(1, WORKERS=4)
+        self.script = lambda request: (request.body(), request.respond(text=str(request.is_reused)))
+        for member in self.members:
+            for line, body in ("POST /", ""), ("PUT /", "x"), ("GET /", "x"):
+                eventually(lambda: self.call("GET /", key=member.key) == (200, "True"))
+                self.assertEqual(self.call(line, body=body, key=member.key), (200, "False"))
+
+    def test_a_server_that_ignores_a_body_gives_no_client_the_response_of_another(self):
+        self.start()
+
+        def careless(request):
+            request.stays_open = True
+            if request.path == "/hidden":
+                time.sleep(0.3)
+            request.respond(text=request.path)
+
+        self.script = careless
+        for method in "GET", "POST":
+            self.call(f"{method} /", body="GET /hidden HTTP/1.1||")
+            self.assertEqual(self.call("GET /victim"), (200, "/victim"))
+
+    def test_no_request_fails_if_the_server_closes_connections_as_they_are_reused(self):
+        self.start()
+        self.script = lambda request: request.send("" if request.is_reused else OK, then_close=request.is_reused)
+        for _ in range(5):
+            clients = [self.begin(line) for line in ("GET /", "POST /") * 5]
+            self.assertEqual({each.response() for each in clients}, {(200, "ok")})
+
+
+main()

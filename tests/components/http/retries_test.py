@@ -1,0 +1,146 @@
+"""When the router sends a request again, and when it must not. See routers.py."""
+import signal
+import socket
+import time
+
+from routers import HOST, MIB, Client, Cluster, eventually, main
+
+
+class Handlers(Cluster):
+    def test_a_servers_error_is_not_retried_and_is_not_a_fault_of_the_peer(self):
+        self.start(1)
+        first, _ = self.start(1, RESPONSE_TIMEOUT_MS=5000)
+        for script, status in ((lambda request: request.respond(503), 503), (lambda request: request.respond(421), 421),
+                               (lambda request: request.send("nonsense||"), 502), (lambda request: request.respond(101), 502),
+                               (lambda request: request.send("", then_close=True), 502), (self.hold, 504)):
+            self.script = script
+            self.seen.clear()
+            client = self.begin("GET /held")
+            self.assertEqual((client.response()[0], len(self.seen)), (status, 1))
+            self.assertNotIn("Lifering-Not-Executed", client.headers)
+        self.assertEqual(first.failed_calls(), 4)
+        self.assertNotIn("Failed to forward calls", first.log())
+
+    def test_a_handler_can_name_the_key_unless_the_body_is_too_large_to_be_sent_again(self):
+        _, second = self.start()
+        self.script = lambda request: request.respond(200 if request.name == "m2" else 421, f"Lifering-Key: {second.key}|", str(len(request.body())))
+        self.assertEqual(self.call("POST /", body="x" * 65536, key=""), (200, "65536"))
+        self.assertRegex(str(self.call("POST /", body="x" * MIB, key="")), r"^\(503, .*max_buffered_body \(65536 bytes\)")
+
+    def test_a_request_fails_after_eight_handlers_have_declined_it(self):
+        first, second = self.start()
+        self.script = lambda request: request.respond(421, f"Lifering-Key: {(first if request.name == 'm2' else second).key}|")
+        client = self.begin("POST /")
+        self.assertEqual((client.response()[0], client.headers["Lifering-Not-Executed"], len(self.seen)), (503, "1", 8))
+
+
+class Owners(Cluster):
+    def test_a_poison_write_crashes_one_member_and_a_poison_read_two(self):
+        self.start(1)
+        self.start(4)[0].query("/drain", "POST")
+        self.await_ring(self.members[1:])
+        self.script = lambda request: (self.members[int(request.name[1]) - 1].process.kill(), self.released.wait())
+        self.assertEqual((self.call("POST /")[0], len(self.seen)), (502, 1))
+        self.assertEqual((self.call("GET /")[0], len(self.seen)), (502, 3))
+        self.script = self.hold
+        self.assertEqual(self.call("POST /")[0], 200)
+
+    def test_if_an_owner_is_paused_a_read_goes_to_the_next_owner_and_a_write_waits(self):
+        _, second, _ = self.start(3)
+        second.process.send_signal(signal.SIGSTOP)
+        write = self.begin("POST /write")
+        self.assertIn(self.call("GET /read"), [(200, "m1"), (200, "m3")])
+        second.process.send_signal(signal.SIGCONT)
+        self.assertEqual(write.response()[0], 200)
+        self.assertCountEqual(self.paths(), ["/read", "/write"])
+
+    def test_after_a_graceful_leave_a_running_read_completes_and_waiting_requests_follow_their_key(self):
+        first, second = self.start(WORKERS=2)
+        self.script = self.hold
+        running = self.begin("GET /held")
+        eventually(lambda: self.seen)
+        waiting = [self.begin("POST /", at=member.address) for member in self.members]
+        second.process.terminate()
+        self.assertEqual([each.response() for each in waiting], [(200, "m1")] * 2)
+        eventually(lambda: "Left the cluster" in second.log())
+        time.sleep(0.5)  # A wrong retry would happen now.
+        self.released.set()
+        self.assertEqual((running.response(), len(self.seen)), ((200, "m2"), 3))
+
+
+class Clients(Cluster):
+    def test_a_waiting_request_is_dropped_when_its_client_closes_or_resets_the_connection(self):
+        first, second = self.start(WORKERS=2)
+        self.script = self.hold
+        self.begin("GET /held")
+        eventually(lambda: self.seen)
+        for member in self.members:
+            for leave in Client.close, Client.reset:
+                client, before = self.begin("PUT /abandoned", at=member.address), member.failed_calls()
+                time.sleep(0.1)
+                leave(client)
+                eventually(lambda: member.failed_calls() > before)
+        self.released.set()
+        self.call("PUT /awaited")
+        self.assertEqual(self.paths(), ["/held", "/awaited"])
+
+    def test_a_request_that_was_abandoned_during_a_pause_is_not_sent_afterwards(self):
+        only, = self.start(1)
+        only.process.send_signal(signal.SIGSTOP)
+        self.begin("PUT /abandoned", key="k").close()
+        time.sleep(1)
+        only.process.send_signal(signal.SIGCONT)
+        eventually(lambda: only.failed_calls() or self.seen)
+        self.assertEqual(self.seen, [])
+
+    def test_a_client_that_closes_only_its_sending_side_gets_the_response(self):
+        self.start()
+        self.script = self.hold
+        client = self.begin("POST /held")
+        eventually(lambda: self.seen)
+        client.shutdown(socket.SHUT_WR)
+        time.sleep(0.6)
+        self.released.set()
+        self.assertEqual(client.response(), (200, "m2"))
+
+
+class Addresses(Cluster):
+    def expect_fault(self, cause):
+        first = self.members[0]
+        eventually(lambda: cause in first.log(), first.log)
+        self.assertIn('Failed to forward calls to member "m2"', first.log())
+        eventually(lambda: cause in first.query("/status"), lambda: first.query("/status"))
+
+    def test_an_address_that_leads_to_another_member_is_reported(self):
+        self.start(1, PUBLISHED=self.start(1)[0].address)
+        self.assertEqual([self.call("POST /")[0] for _ in range(2)], [503, 503])
+        self.assertEqual(self.seen, [])
+        self.expect_fault("the address leads to another member")
+
+    def test_a_closed_port_is_reported_even_if_the_clients_give_up_early(self):
+        first, = self.start(1)
+        self.start(1, PUBLISHED=f"{HOST}:1")
+        self.begin("POST /").close()
+        self.expect_fault("Connection refused")
+
+    def test_after_a_response_without_the_owners_mark_further_requests_wait_for_the_next_owner(self):
+        self.start(1)
+        _, second = self.start(1, PUBLISHED=self.server("stranger").address)
+        self.assertEqual(self.call("POST /")[0], 502)
+        waiting = [self.begin(line) for line in ("POST /", "GET /")]
+        self.expect_fault("another server responded with status 200")
+        second.query("/drain", "POST")
+        self.assertEqual(([each.response() for each in waiting], len(self.seen)), ([(200, "m1")] * 2, 3))
+
+    def test_a_read_is_sent_again_when_the_owners_sidecar_has_recovered(self):
+        def sidecar(request):
+            self.seen.append(request.head)
+            request.respond(*((200, "Lifering-Outcome: responded|") if len(self.seen) > 3 else (503,)))
+
+        self.start(1)
+        self.start(1, PUBLISHED=self.server("sidecar", sidecar).address)
+        self.assertEqual(self.call("GET /read"), (200, "sidecar"))
+        self.assertEqual(self.paths(), ["/read", "/", "/", "/", "/read"])
+
+
+main()

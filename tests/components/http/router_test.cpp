@@ -1,0 +1,203 @@
+// The class http_router inside a process: its options, addresses, health check, signals and fork().
+#include <httplib.h>
+#include <sys/wait.h>
+
+#include <atomic>
+#include <future>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/http.hpp>
+#include <thread>
+
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+#include "support/own_host.hpp"
+#include "support/signals.hpp"
+#include "support/thrown_by.hpp"
+
+namespace lifering_test {
+namespace {
+
+using namespace lifering;
+using namespace std::chrono_literals;
+
+std::string at_port(int port) {
+  return own_host() + ':' + std::to_string(port);
+}
+
+options numbered(int number) {
+  options settings{.name = 'm' + std::to_string(number),
+                   .cluster = "http",
+                   .bind = at_port(17000 + number),
+                   .seeds = {at_port(17001)},
+                   .service = at_port(18000 + number)};
+  settings.health = {.bad_for = 100ms, .good_for = 100ms};
+  settings.level = log_level::off;
+  return settings;
+}
+
+/// A member whose server responds with the member's name.
+struct service {
+  explicit service(const options& settings, http_options routing = {},
+                   std::function<bool()> is_healthy = {})
+      : member(settings) {
+    server.Get(".*", [this](const httplib::Request&, httplib::Response& response) {
+      response.body = member.name();
+    });
+    routing.server = "127.0.0.1:" + std::to_string(server.bind_to_any_port("127.0.0.1"));
+    routing.workers = 8;
+    if (!routing.key) routing.key = [](const http_request& request) { return request.target; };
+    router.emplace(member.start(), routing);
+    listening = std::jthread([this] { server.listen_after_bind(); });
+    serving =
+        std::async(std::launch::async, [this, is_healthy] { return router->serve(is_healthy); });
+  }
+
+  ~service() {
+    member.stop();
+    serving.wait();
+    eventually([this] { return server.is_running(); });
+    server.stop();
+  }
+
+  cluster member;
+  httplib::Server server;
+  std::optional<http_router> router;
+  std::jthread listening;
+  std::future<result<>> serving;
+};
+
+std::string get(int port, const std::string& key) {
+  httplib::Client client(own_host(), port);
+  client.set_read_timeout(60);
+  const auto response = client.Get(key.c_str());
+  return response ? response->body : "no response";
+}
+
+TEST_CASE("an invalid option of the HTTP router gets an error that names its value") {
+  const std::string server = "127.0.0.1:8081";
+  const std::pair<http_options, const char*> rows[] = {
+      {{.server = "localhost:80", .workers = 1}, "server is \"localhost:80\""},
+      {{.server = "127.0.0.1", .workers = 1}, "server is \"127.0.0.1\""},
+      {{.server = server}, "workers is 0"},
+      {{.server = server, .workers = 1, .response_timeout = 0s}, "response_timeout is 0 ms"},
+      {{.server = server, .workers = 1, .hang_timeout = std::chrono::milliseconds::max()},
+       "hang_timeout is 9223372036854775807 ms"},
+      {{.server = server, .workers = 1, .shutdown_delay = -1s}, "shutdown_delay is -1000 ms"},
+      {{.server = server, .workers = 1, .max_buffered_body = 1U << 31U}, "body is 2147483648"},
+      {{.server = server, .workers = 1, .max_connections = 0}, "max_connections is 0"},
+  };
+  for (const auto& [invalid, expected] : rows) {
+    const std::string message = invalid.validate().value().text;
+    INFO(message);
+    CHECK(message.find(expected) != message.npos);
+  }
+}
+
+TEST_CASE("an HTTP router that can't listen throws, and leaves a working one alone") {
+  const auto error_of = [](cluster& member, const std::string& server, const char* name = "") {
+    return thrown_by(
+        [&] { http_router(member, {.server = server, .workers = 1, .service = name}); });
+  };
+  cluster unstarted(numbered(2));
+  CHECK(error_of(unstarted, "127.0.0.1:1") == errc::not_started);
+
+  service running(numbered(1));
+  const auto before = running.member.self().services;
+  CHECK(error_of(running.member, "127.0.0.1:1") == errc::address_in_use);
+  CHECK(error_of(running.member, at_port(18001)) == errc::invalid_option);
+  CHECK(error_of(running.member, "127.0.0.1:1", "unknown") == errc::invalid_address);
+  CHECK(running.member.self().services == before);
+}
+
+TEST_CASE("requests are routed on a service ring, at the addresses of that service") {
+  const auto offering = [](int number) {
+    options settings = numbered(number);
+    settings.services = {{"web", at_port(19000 + number)}};
+    return settings;
+  };
+  service first(offering(1), {.service = "web"}), second(offering(2), {.service = "web"});
+  cluster other(numbered(3));
+  other.start().serve();
+  REQUIRE(eventually([&] { return first.member.ring().size() == 3; }));
+  for (int i = 0; i < 30; ++i) {
+    const std::string key = '/' + std::to_string(i);
+    const auto ring = first.member.ring("web");
+    CHECK(get(19001, key) == ring.owner(key)->name);
+  }
+}
+
+TEST_CASE("a member takes keys only while its health check passes") {
+  enum class behavior { passes, fails, throws, blocks };
+  std::atomic check = behavior::fails;
+  std::atomic<int> calls = 0;
+  service healthy(numbered(1));
+  service checked(numbered(2), {.hang_timeout = 2s}, [&] {
+    ++calls;
+    if (check == behavior::throws) throw std::runtime_error("no database");
+    eventually([&] { return check != behavior::blocks; });
+    return check == behavior::passes;
+  });
+  const auto reaches = [&](member_phase phase) {
+    return eventually([&] { return checked.member.self().phase == phase; });
+  };
+  REQUIRE(eventually([&] { return calls >= 3; }));
+  CHECK(checked.member.self().phase == member_phase::joining);
+  for (const behavior fault : {behavior::fails, behavior::throws, behavior::blocks}) {
+    check = behavior::passes;
+    CHECK(reaches(member_phase::serving));
+    check = fault;
+    CHECK(reaches(member_phase::draining));
+  }
+  check = behavior::passes;
+}
+
+TEST_CASE("the shutdown delay doesn't make a leave with a short timeout fail") {
+  service only(numbered(1), {.shutdown_delay = 1h});
+  REQUIRE(eventually([&] { return only.member.readiness().ready; }));
+  CHECK(only.member.leave(400ms));
+}
+
+TEST_CASE("the key function runs with the signal mask of the router's creator") {
+  std::promise<std::set<int>> mask;
+  const auto key = [&](const http_request&) {
+    mask.set_value(blocked_signals());
+    return std::string();
+  };
+  const auto only = made_while_blocking(
+      SIGUSR2, [&] { return std::make_unique<service>(numbered(1), http_options{.key = key}); });
+  REQUIRE(get(18001, "/") == "m1");
+  CHECK(mask.get_future().get() == std::set<int>{SIGUSR2});
+}
+
+TEST_CASE("a child of fork() can destroy the router without disturbing its parent") {
+  service only(numbered(1));
+  REQUIRE(get(18001, "/") == "m1");
+  const pid_t child = ::fork();
+  if (child == 0) {
+    only.router.reset();
+    ::execlp("true", "true", nullptr);
+    std::abort();
+  }
+  int status = -1;
+  ::waitpid(child, &status, 0);
+  CHECK(status == 0);
+  CHECK(get(18001, "/") == "m1");
+}
+
+TEST_CASE("destroying a router ends the requests that wait in it") {
+  cluster member(numbered(1));
+  std::atomic<bool> has_arrived = false;
+  const auto key = [&](const http_request&) {
+    has_arrived = true;
+    return std::string();
+  };
+  std::optional<http_router> router;
+  router.emplace(member.start(), http_options{.server = at_port(1), .workers = 1, .key = key});
+  auto response = std::async(std::launch::async, get, 18001, "/");
+  REQUIRE(eventually([&] { return has_arrived.load(); }));
+  router.reset();
+  CHECK(response.get() == "no response");
+}
+
+}  // namespace
+}  // namespace lifering_test
