@@ -274,7 +274,7 @@ auto timer_executor(const Handler& handler) {
   }
 }
 
-/// Starts async_lock(). A state_map has no thread, so the timeout requires one of Asio's timers.
+/// Starts async_lock(). The callback form has no timeout, so this uses one of Asio's timers.
 struct lock_initiation {
   using executor_type = LIFERING_ASIO::system_executor;
   executor_type get_executor() const noexcept { return {}; }
@@ -339,6 +339,22 @@ template <class T,
           token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
 auto async_lock(state_map<T>& map, std::string_view key, Token&& token = {}) {
   return async_lock(map, key, default_timeout, std::forward<Token>(token));
+}
+
+/// Asynchronous state_map::erase_on_owner(). Completes with `result<>`.
+template <class T, class Token = token_detail::default_token>
+auto async_erase_on_owner(state_map<T>& map, std::string_view key,
+                          std::chrono::milliseconds timeout, Token&& token = {}) {
+  return async_call<result<>>(
+      [&map, key = std::string(key), timeout](auto&& done) {
+        return map.erase_on_owner(key, timeout, std::move(done));
+      },
+      std::forward<Token>(token));
+}
+template <class T,
+          token_detail::other_than<std::chrono::milliseconds> Token = token_detail::default_token>
+auto async_erase_on_owner(state_map<T>& map, std::string_view key, Token&& token = {}) {
+  return async_erase_on_owner(map, key, default_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::join(). Completes with `result<>`.

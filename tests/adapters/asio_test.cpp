@@ -240,6 +240,19 @@ TEST_CASE("async_lock() waits until the key is free, the timeout passes or the m
         decltype(errors){errc::timed_out, is_destroyed ? errc::stopped : std::error_code()});
 }
 
+TEST_CASE("async_erase_on_owner() erases the key, and returns a missing name as an error",
+          "[async]") {
+  cluster member(member_options("a"));
+  lifering::state_map<int> named(start_serving(member), {.name = "carts"}), unnamed(member);
+  auto held = named.lock("key").or_throw();
+  held.emplace();
+  held.commit();
+  CHECK(lifering::async_erase_on_owner(named, "key", asio::use_future).get());
+  CHECK_FALSE(named.lock("key")->has_value());
+  CHECK(lifering::async_erase_on_owner(unnamed, "key", 1s, asio::use_future).get().error() ==
+        errc::invalid_option);
+}
+
 TEST_CASE("a key is unlocked if the io_context of its waiting requests is destroyed", "[async]") {
   cluster member(member_options("a"));
   lifering::state_map<int> map(start_serving(member));

@@ -131,6 +131,18 @@ void extension::notify(question req, std::chrono::milliseconds timeout) const {
   query_request(cluster_driver::of(*cluster_), std::move(req), timeout).begin(nullptr);
 }
 
+void extension::query(question req, std::chrono::milliseconds timeout,
+                      std::function<void(result<query_result>)> done) const {
+  query_request(cluster_driver::of(*cluster_), std::move(req), timeout)
+      .begin(base::continue_with(std::move(done)));
+}
+
+result<std::size_t> extension::max_query_size() const {
+  const cluster_driver& driver = cluster_driver::of(*cluster_);
+  if (auto check = check_peer(driver, std::nullopt); check.error) return failure(check.status());
+  return driver.state().max_query_payload;
+}
+
 peer_confirmations extension::confirmed(std::chrono::milliseconds timeout) const {
   const auto request = cluster_detail::agreement_request<peer_confirmations>(
       cluster_driver::of(*cluster_), timeout, swim::confirmation::own_record);
@@ -158,6 +170,10 @@ std::string extension::reason_to_distrust_ring() const {
 
 void extension::attach(component& added, std::string name) const {
   cluster_driver::of(*cluster_).components().attach(added, std::move(name));
+}
+
+void extension::for_each_component(const std::function<void(component&)>& function) const {
+  cluster_driver::of(*cluster_).components().for_each(function);
 }
 
 void extension::on_operator_query(const component& target, std::string topic,

@@ -32,7 +32,10 @@ lifering_test(cluster_details
   LABELS unit long
   WAITS)
 
-lifering_test(state_map SOURCES state_map_test.cpp LINKS lifering::testing lifering::lifering WAITS)
+lifering_test(state_map
+  SOURCES state_map_test.cpp erase_on_owner_test.cpp
+  LINKS lifering::testing lifering::lifering
+  WAITS)
 
 # Has a time limit, so it runs alone, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)
