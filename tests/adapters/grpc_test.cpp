@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <cstdio>
+#include <cstdlib>
 #include <fstream>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
@@ -17,6 +18,7 @@
 #include <list>
 
 #include "echo.grpc.pb.h"
+#include "raw_grpc.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
 #include "support/own_host.hpp"
@@ -267,6 +269,7 @@ struct node {
 
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
+    arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
     channel = grpc::CreateCustomChannel(address(), grpc::InsecureChannelCredentials(), arguments);
     stub = echo::Echo::NewStub(channel);
   }
@@ -566,36 +569,83 @@ TEST_CASE("an empty key, a wrong method name and null credentials get clear erro
         lifering::errc::invalid_option);
 }
 
-TEST_CASE("metadata that gRPC receives but cannot send is dropped") {
-  three_members all;
-  const auto frame = [](char type, char flags, char stream, const std::string& payload) {
-    return std::string{0, 0, static_cast<char>(payload.size()), type, flags, 0, 0, 0, stream} +
-           payload;
-  };
-  const auto sized = [](const std::string& text) { return static_cast<char>(text.size()) + text; };
-  std::string headers;
-  for (const auto& [name, value] :
-       std::vector<std::pair<std::string, std::string>>{{":method", "POST"},
-                                                        {":scheme", "http"},
-                                                        {":path", "/echo.Echo/Write"},
-                                                        {":authority", "a"},
-                                                        {"te", "trailers"},
-                                                        {"content-type", "application/grpc"},
-                                                        {"city", "K\xc3\xb6ln"}})
-    headers += '\0' + sized(name) + sized(value);  // A literal field of HPACK.
-  const std::string bytes =
-      "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, "") + frame(1, 4, 1, headers) +
-      frame(0, 1, 1, std::string(4, '\0') + sized('\n' + sized(all.key_of({"b"}))));
+/// Every byte in a name and in a value, and unusual values for the names that have a meaning for
+/// HTTP/2, gRPC or the router.
+std::vector<raw_grpc::field> generated_metadata() {
+  std::vector<raw_grpc::field> fields;
+  for (int code = 0; code < 256; ++code) {
+    const std::string byte(1, static_cast<char>(code));
+    fields.insert(fields.end(), {{byte, "x"}, {"x", byte}});
+  }
+  std::vector<std::string> names{"host",
+                                 "te",
+                                 "content-length",
+                                 "content-type",
+                                 "user-agent",
+                                 "lb-token",
+                                 "lb-cost-bin",
+                                 "grpc-timeout",
+                                 "grpc-status",
+                                 "grpc-message",
+                                 "grpc-status-details-bin",
+                                 "grpc-retry-pushback-ms",
+                                 lifering::grpc_forwarded_header,
+                                 lifering::grpc_not_executed_trailer,
+                                 lifering::grpc_detail::served_trailer};
+  for (const std::string stem : {"", "x", "X", "-", ":", "grpc"})
+    for (const char* suffix : {"", "bin", "-bin", "-BIN", "-bin-"})
+      names.push_back(stem + suffix);
+  for (const std::string& name : names) {
+    // In base64, "AA" is a null byte.
+    for (const char* value : {"", "AA", "%00%ff", "\xff\n", "-1", "4294967295", "99999999H"})
+      fields.emplace_back(name, value);
+  }
+  return fields;
+}
 
-  const sockaddr_in address{AF_INET,
-                            htons(static_cast<std::uint16_t>(all.a.port)),
-                            {::inet_addr(lifering_test::own_host().c_str())},
-                            {}};
-  const int client = ::socket(AF_INET, SOCK_STREAM, 0);
-  REQUIRE(::connect(client, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0);
-  REQUIRE(::send(client, bytes.data(), bytes.size(), 0) == std::ssize(bytes));
-  CHECK(eventually([&] { return all.b.app.executed == 1; }));
-  ::close(client);
+TEST_CASE("no metadata of a client terminates the member that forwards its call") {
+  three_members all;
+  Request request;
+  request.set_key(all.key_of({"b"}));
+  const auto call_with = [&](const raw_grpc::field& extra) {
+    CAPTURE(extra.first, extra.second);
+    raw_grpc::call(all.a.port, "/echo.Echo/Write", request.SerializeAsString(), extra);
+  };
+  call_with({"city", "K\xc3\xb6ln"});
+  CHECK(all.b.app.executed == 1);  // Only the field is dropped.
+  for (const raw_grpc::field& each : generated_metadata())
+    call_with(each);
+  CHECK(all.a.call("Write", request.key()).response.member() == "b");
+}
+
+TEST_CASE("no metadata of an owner terminates the member that has forwarded a call") {
+  raw_grpc::server owner(15051);
+  three_members all;
+  all.set_address_of_b(lifering_test::own_host() + ":15051");
+  const std::string key = all.key_of({"b"});
+  const auto call_with = [&](const raw_grpc::field& header, const raw_grpc::field& trailer) {
+    owner.respond_with(header, trailer);
+    return all.a.call("Write", key);
+  };
+  const raw_grpc::field valid{"member", "raw"};
+  for (const raw_grpc::field& each : generated_metadata()) {
+    CAPTURE(each.first, each.second);
+    call_with(each, valid);
+    call_with(valid, each);
+  }
+  CHECK(eventually([&] { return call_with(valid, valid).initial_member == "raw"; }));
+}
+
+TEST_CASE("calls are forwarded directly, even if the environment specifies a proxy") {
+  // These variables take precedence over https_proxy and no_proxy.
+  ::setenv("grpc_proxy", ("http://" + lifering_test::own_host() + ":1").c_str(), 1);
+  ::setenv("no_grpc_proxy", "example.com", 1);
+  {
+    three_members all;
+    CHECK(all.a.call("Write", all.key_of({"b"})).response.member() == "b");
+  }
+  ::unsetenv("grpc_proxy");
+  ::unsetenv("no_grpc_proxy");
 }
 
 TEST_CASE("the client's cancellation reaches the owner") {

@@ -86,21 +86,26 @@ grpc::Status check_signature([[maybe_unused]] const std::string& method,
   return grpc::Status::OK;
 }
 
+/// gRPC receives some malformed metadata, but aborts the process if it is asked to send it.
+inline bool is_sendable(std::string_view name, std::string_view value) {
+  constexpr std::string_view name_characters = "abcdefghijklmnopqrstuvwxyz0123456789-_.";
+  constexpr std::string_view binary_suffix = "-bin";
+  if (name.empty() || name.find_first_not_of(name_characters) != name.npos) return false;
+  // If the suffix is the whole name, gRPC decodes the value as binary, but validates it as text.
+  if (name.ends_with(binary_suffix)) return name != binary_suffix;
+  return std::ranges::all_of(value, [](char c) { return c >= ' ' && c <= '~'; });
+}
+
 /// Calls `add(name, value)` for each entry of the application's metadata.
 template <class Add>
 void copy_metadata(const std::multimap<grpc::string_ref, grpc::string_ref>& entries, Add add) {
-  const auto is_printable = [](char c) { return c >= ' ' && c <= '~'; };
   for (const auto& entry : entries) {
     const std::string name(entry.first.data(), entry.first.size());
     const std::string value(entry.second.data(), entry.second.size());
     // gRPC sets its own metadata for each hop, but the pushback comes from the application.
     if (name.starts_with("grpc-") && name != "grpc-retry-pushback-ms") continue;
     if (name == "user-agent" || name == "content-type") continue;
-    // gRPC receives some malformed metadata, but aborts the process if it is asked to send it.
-    if (name.empty() ||
-        name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_.") != name.npos)
-      continue;
-    if (name.ends_with("-bin") || std::ranges::all_of(value, is_printable)) add(name, value);
+    if (is_sendable(name, value)) add(name, value);
   }
 }
 

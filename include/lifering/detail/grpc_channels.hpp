@@ -101,6 +101,8 @@ class channel_pool {
     // If an argument is set twice, gRPC uses the first value, which is the application's.
     grpc::ChannelArguments& arguments = options_.channel_arguments;
     arguments.SetMaxReceiveMessageSize(-1);  // The client enforces its own limit.
+    // A variable such as https_proxy is meant for traffic that leaves the cluster.
+    arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
     arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
     arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
     // Despite its name, this is the timeout for connecting.

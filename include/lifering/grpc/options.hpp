@@ -14,6 +14,7 @@ struct grpc_options {
   /// any size, and retries a refused connection at least once a second. It gives up a connection
   /// that takes 5 s to open, or whose data is unacknowledged for 5 s. While a call is waiting, it
   /// sends a keepalive ping every six minutes, which a server's default ping policy permits.
+  /// It ignores variables such as `https_proxy`, unless you set GRPC_ARG_ENABLE_HTTP_PROXY to 1.
   grpc::ChannelArguments channel_arguments{};
 
   /// If empty, keys are routed on the cluster ring, and member::service is the gRPC address. If
