@@ -9,7 +9,7 @@
 //
 // Anyone with access to one member's control interface can drain any member and rotate the
 // encryption key. Use a Unix socket or set `options::control_token`. Otherwise, every user on this
-// host has full access.
+// host has full access. Behind a reverse proxy, always set the token.
 #pragma once
 
 #include <chrono>

@@ -36,6 +36,7 @@ TEST_CASE("without a bearer token, remote clients can access only /ready and /me
   CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
   CHECK(status_under({}, {"POST", "/uncordon"}, client_at("192.0.2.1")) == 403);
+  CHECK(status_under({}, make_leave, {.forwarded = "192.0.2.1"}) == 403);
   CHECK(status_under({}, make_leave, client_at("127.0.0.1")) == 200);
 }
 
@@ -66,20 +67,18 @@ TEST_CASE(
              Catch::Matchers::ContainsSubstring("remote clients can access only"));
 }
 
-TEST_CASE(
-    "if a bearer token is configured, loopback clients must send it, but Unix socket clients need "
-    "not") {
+TEST_CASE("if a bearer token is configured, clients on loopback and the Unix socket must send it") {
   lifering::options settings;
   (GENERATE(true, false) ? settings.control_token : settings.control_read_token) = "secret";
-  for (const char* ip : {"127.0.0.1", "127.0.0.6", "[::1]"}) {
-    CHECK(status_under(settings, read_members, client_at(ip)) == 401);
-    CHECK(status_under(settings, make_leave, client_at(ip)) == 401);
-    CHECK(status_under(settings, read_members, client_at(ip, "secret")) == 200);
-    CHECK(status_under(settings, make_leave, client_at(ip, "secret")) ==
-          (settings.control_token.empty() ? 403 : 200));
+  for (caller from :
+       {client_at("127.0.0.1"), client_at("127.0.0.6"), client_at("[::1]"), caller{}}) {
+    CHECK(status_under(settings, {"GET", "/metrics"}, from) == 200);
+    CHECK(status_under(settings, read_members, from) == 401);
+    CHECK(status_under(settings, make_leave, from) == 401);
+    from.bearer_token = "secret";
+    CHECK(status_under(settings, read_members, from) == 200);
+    CHECK(status_under(settings, make_leave, from) == (settings.control_token.empty() ? 403 : 200));
   }
-  CHECK(status_under(settings, make_leave, {}) == 200);
-  CHECK(status_under(settings, make_leave, {.forwarded = "192.0.2.1"}) == 401);
 }
 
 TEST_CASE(
@@ -92,7 +91,7 @@ TEST_CASE(
     CHECK(status_under(settings, read_members, client_at(ip, "guess")) == 403);
   }
   CHECK(status_under(settings, make_leave, client_at("10.1.2.3", "secret")) == 200);
-  CHECK(status_under(settings, make_leave, {}) == 200);
+  CHECK(status_under(settings, make_leave, {.bearer_token = "secret"}) == 200);
 }
 
 TEST_CASE("wrong bearer tokens are counted, logged once, and rejected at a limited rate") {

@@ -69,15 +69,13 @@ access_control::decision access_control::decide(const request& req, const caller
   if (is_cross_site(req, client))
     return {error_response(403, "cross-site requests are not allowed")};
 
-  // Sidecars and port forwarders connect from loopback on behalf of remote clients. So if a bearer
-  // token is configured, loopback clients need it too. Only clients of the Unix socket, which has
-  // file permissions, are exempt.
-  const bool is_protected =
-      !settings_.control_token.empty() || !settings_.control_read_token.empty();
-  const bool is_local = client.forwarded.empty() &&
-                        (!client.address || (client.address->is_loopback() && !is_protected));
+  // Sidecars, port forwarders and reverse proxies connect from loopback or to the Unix socket on
+  // behalf of remote clients, and need not add a header. So local clients need the token too.
+  if (!settings_.control_token.empty() || !settings_.control_read_token.empty())
+    return authenticate(req, client, now);
+  const bool is_local =
+      client.forwarded.empty() && (!client.address || client.address->is_loopback());
   if (is_local && is_safe_from_rebinding(client)) return {};
-  if (is_protected) return authenticate(req, client, now);
   if (is_local) {
     return {error_response(403, "Host header " + base::quoted(client.host) +
                                     " is not allowed; use localhost or an IP address")};
