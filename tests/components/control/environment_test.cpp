@@ -59,6 +59,50 @@ TEST_CASE("environment variables override their options, and the other options k
   CHECK(read_with({{"CONTROL", "127.0.0.1:7947"}}).control.text() == "127.0.0.1:7947");
 }
 
+TEST_CASE("a variable replaces a default list, and can turn a default switch off",
+          "[environment]") {
+  const options defaults{.name = "a",
+                         .cluster = "c",
+                         .allow = {"10.0.0.0/8"},
+                         .services = {{"old", "h:1"}},
+                         .pins = {"old"},
+                         .dedicated = true,
+                         .serve_alone = false};
+  const options read = read_with({{"NAMED_SERVICE", "new=h:2"},
+                                  {"PIN", "one,two"},
+                                  {"DEDICATED", "false"},
+                                  {"NO_SERVE_ALONE", "false"},
+                                  {"ALLOW", ","}},
+                                 defaults);
+  CHECK(read.services == lifering::service_map{{"new", "h:2"}});
+  CHECK(read.pins == std::vector<std::string>{"one", "two"});
+  CHECK_FALSE(read.dedicated);
+  CHECK(read.serve_alone);
+  CHECK(read.allow == defaults.allow);
+}
+
+TEST_CASE("LIFERING_KEY_FILE replaces the default encryption keys, but not the mode",
+          "[environment]") {
+  using enum lifering::encryption_mode;
+  const lifering_test::scratch_file development(std::string(64, 'a')),
+      production(std::string(64, 'b'));
+  const options defaults{
+      .name = "a", .cluster = "c", .keys = std::make_shared<lifering::keyring>()};
+  defaults.keys->add_file(development.path()).or_throw();
+  defaults.keys->set_mode(GENERATE(accept, require));
+  const auto expected = read_with({{"KEY_FILE", production.path()}}).keys->ids();
+
+  const auto keys = read_with({{"KEY_FILE", production.path()}}, defaults).keys;
+  CHECK(keys->ids() == expected);
+  keys->reload().or_throw();
+  CHECK(keys->ids() == expected);
+  CHECK(keys->mode() == defaults.keys->mode());
+  CHECK(
+      read_with({{"KEY_FILE", production.path()}, {"ENCRYPTION", "off"}}, defaults).keys->mode() ==
+      off);
+  CHECK(read_with({}, defaults).keys->ids().size() == 1);
+}
+
 TEST_CASE("a missing or invalid environment variable throws an error that identifies it",
           "[environment]") {
   CHECK_THROWS_AS(read_with({}, {}), std::system_error);
