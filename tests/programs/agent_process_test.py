@@ -237,6 +237,20 @@ class Service(Case):
         agent.process.terminate()
         self.assertEqual((targets, agent.process.wait(PATIENCE)), (["/dev/null"] * 2, 0))
 
+    def test_a_background_job_survives_input_on_its_terminal_and_reads_commands_after_fg(self):
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        os.write(keyboard, b"connectivity\n")
+        # The shell runs `fg` when it gets a line on its original stdin.
+        script = f'exec 3<&0 <>{os.ttyname(terminal)} 2>&0; set -m; "$@" & read <&3; fg >/dev/null'
+        a = Agent(self, "a", prefix=["setsid", "bash", "-c", script, "bash"])
+        self.addCleanup(os.write, keyboard, b"quit\n")
+        b = Agent(self, "b", "--join", a.address)
+        eventually(lambda: b.send_command("agreement")["agreement"]["agreeing"] == 1)
+        self.assertEqual(a.responses(), [])
+        self.assertIn("connectivity", a.send_command("fg"))
+
     def test_a_closed_pipe_on_stdout_does_not_kill_the_agent(self):
         reader, writer = os.pipe()
         os.close(reader)

@@ -6,6 +6,7 @@
 
 #include <array>
 #include <cerrno>
+#include <chrono>
 #include <lifering/cluster/keyring.hpp>
 #include <span>
 #include <utility>
@@ -16,6 +17,9 @@ constexpr std::size_t max_line_size = std::size_t{1} << 20;
 
 /// Responses are buffered up to this many bytes, to save system calls.
 constexpr std::size_t max_buffered_response_bytes = std::size_t{1} << 16;
+
+/// Keeps a background job from spinning while the terminal has unread input.
+constexpr std::chrono::milliseconds background_poll_interval{100};
 
 /// Removes a leading `@ID ` from the line, and returns the ID.
 std::string_view take_id(std::string_view& line) {
@@ -60,6 +64,11 @@ next_step console::read_input() {
   input_.reserve(max_line_size + buffer.size());
   const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
   if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::keep_running;
+  if (length < 0 && errno == EIO && ::tcgetpgrp(STDIN_FILENO) >= 0) {
+    // We are a background job, so the terminal's input is meant for another process until `fg`.
+    std::this_thread::sleep_for(background_poll_interval);
+    return next_step::keep_running;
+  }
   if (length <= 0) {
     if (!input_.empty()) input_ += '\n';  // The last line had no newline.
     const auto step = run_lines();
