@@ -13,6 +13,11 @@
 // that member fails, it tries the next. If no member responds, the client keeps its last table, and
 // age() increases. In a partition it follows the largest side that it can reach.
 //
+// A member that is alone, or has lost most of its peers, may be on the smaller side. The client
+// therefore queries the other addresses before it uses such a member's table, which delays each
+// change by up to about a second. The first of these searches also waits `timeout` for each
+// unreachable host.
+//
 // The members must set `options::control` and use the default placement, `slots`, without a custom
 // hash. The table has no replicas, and lags slightly behind the cluster, so members must tolerate
 // requests for keys that have moved.
@@ -92,7 +97,9 @@ struct LIFERING_API ring_client_options {
   /// your requests go.
   std::string token{};
 
-  /// The service ring to follow. If empty, the client follows the cluster ring.
+  /// The service ring to follow. If empty, the client follows the cluster ring. A name that no
+  /// member offers is not an error, because a member may offer it later. Its table is empty, so
+  /// check table_view::members() to detect a misspelled name.
   std::string ring{};
 
   /// Only members with this `options::cluster` are trusted. Set it, because an address can be
@@ -100,8 +107,8 @@ struct LIFERING_API ring_client_options {
   /// table.
   std::string cluster{};
 
-  /// How often a member must confirm an unchanged table, 100 ms to 30 s. Changes arrive
-  /// immediately.
+  /// How often a member must confirm an unchanged table, 100 ms to 30 s. Changes don't wait for a
+  /// heartbeat.
   std::chrono::milliseconds heartbeat{5000};
 
   /// How long connecting or a DNS lookup may take, and how late a heartbeat may be, before the
@@ -144,7 +151,7 @@ class LIFERING_API ring_client {
   /// Why the latest attempt failed, if it did:
   ///   - unreachable, timed_out: the member didn't respond;
   ///   - busy: it has too many clients, or its own ring is unreliable, as when it is isolated;
-  ///   - invalid_option: it rejected the bearer token, cluster or ring, or its placement has no
+  ///   - invalid_option: it rejected the bearer token or the cluster, or its placement has no
   ///     table;
   ///   - not_a_member: the response was malformed.
   result<> last_error() const;

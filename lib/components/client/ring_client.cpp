@@ -7,10 +7,12 @@
 #include <cinttypes>
 #include <condition_variable>
 #include <cstdio>
+#include <deque>
 #include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>
 #include <thread>
+#include <utility>
 
 #include "base/option_checks.hpp"
 #include "base/percent_encoding.hpp"
@@ -41,6 +43,9 @@ constexpr milliseconds round_interval = 500ms;
 /// After this many responses from members that may be partitioned from the cluster's majority, we
 /// stop looking for a member of the majority.
 constexpr std::size_t max_minority_responses = 16;
+/// A server that was unresponsive gets only this fraction of the timeout when we retry it, because
+/// no change can reach us meanwhile.
+constexpr int retry_timeout_divisor = 4;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::max_path;
@@ -101,6 +106,7 @@ class follower {
   struct poll_result {
     std::shared_ptr<const table> sent_table{};  ///< The member's table, or null after an error.
     bool has_http_status = false;               ///< Whether the server has sent an HTTP status.
+    http_server sender{};                       ///< Set together with `sent_table`.
     steady_clock::time_point time = steady_clock::now();
   };
 
@@ -114,9 +120,12 @@ class follower {
   };
 
   void run();
+  void follow_all_servers(round& progress);
   void follow_server(const http_server& server, std::size_t server_count, round& progress);
+  poll_result watch_minority(const poll_result& used);
   std::vector<http_server> resolve(const std::string& address);
-  poll_result request_table(const http_server& server, milliseconds wait);
+  poll_result request_table(const http_server& server, milliseconds wait, milliseconds timeout);
+  void consider(const poll_result& received, round& progress);
   void accept(const poll_result& given);
   /// Records the error for last_error(), and returns a poll_result without a table.
   poll_result fail(const std::string& address, const result<>& error) {
@@ -144,6 +153,9 @@ class follower {
   /// may be partitioned from the cluster's majority, we hold it back while we look for a better
   /// one.
   std::shared_ptr<const table> last_received_ = published.latest();
+  /// The servers that rounds skip, in the order in which watch_minority() retries them. Each has
+  /// failed to respond since we last received a table of the majority.
+  std::deque<http_server> unresponsive_;
   /// The cluster id that we send with each request, percent-encoded. Members of any other cluster
   /// reject the request.
   std::string cluster_id_ = base::percent_encoded(options.cluster);
@@ -159,17 +171,32 @@ class follower {
 /// send all keys to the few members that it sees.
 void follower::run() {
   steady_clock::time_point next_round;
+  round progress;
   do {
     next_round = steady_clock::now() + round_interval;
-    round found;
-    for (const auto& address : options.members) {
-      const auto servers = resolve(address);
-      for (const auto& server : servers)
-        follow_server(server, options.members.size() * servers.size(), found);
+    follow_all_servers(progress);
+    const round ended = std::exchange(progress, {});
+    if (!ended.best_minority.sent_table) {
+      unresponsive_.clear();  // There is no table that waiting for these servers would delay.
+    } else if (!ended.has_majority_table && is_running()) {
+      accept(ended.best_minority);
+      consider(watch_minority(ended.best_minority), progress);
     }
-    if (!found.has_majority_table && found.best_minority.sent_table && is_running())
-      accept(found.best_minority);
   } while (sleep_until(next_round));
+}
+
+void follower::follow_all_servers(round& progress) {
+  std::vector<http_server> known;
+  for (const auto& address : options.members) {
+    const auto servers = resolve(address);
+    for (const auto& server : servers) {
+      known.push_back(server);
+      if (std::ranges::count(unresponsive_, server) == 0)
+        follow_server(server, options.members.size() * servers.size(), progress);
+    }
+  }
+  std::erase_if(unresponsive_,
+                [&](const auto& each) { return std::ranges::count(known, each) == 0; });
 }
 
 /// Polls one server for as long as its responses come from members in the cluster's majority. After
@@ -183,20 +210,37 @@ void follower::follow_server(const http_server& server, std::size_t server_count
   for (std::size_t attempts = 0; attempts * server_count < max_minority_responses;) {
     const auto& best = progress.best_minority.sent_table;
     const bool is_current = last_received_->tag == published.latest()->tag && !best;
-    const poll_result received =
-        request_table(server, is_current && has_responded ? options.heartbeat : 0ms);
+    const poll_result received = request_table(
+        server, is_current && has_responded ? options.heartbeat : 0ms, options.timeout);
+    if (!received.has_http_status && !has_responded) return unresponsive_.push_back(server);
     has_responded = true;
+    consider(received, progress);
     if (received.sent_table && !received.sent_table->minority) {
-      accept(received);
-      progress = {.has_majority_table = true};
       attempts = 0;
       continue;
     }
     if (!received.sent_table && !(received.has_http_status && attempts > 0)) return;
-    if (received.sent_table && !(best && is_smaller_side(*received.sent_table, *best)))
-      progress.best_minority = received;
+    // The retries guard against switching to a worse table, so they are needless if we keep ours.
+    if (best && best->tag == published.latest()->tag) return;
     ++attempts;
   }
+}
+
+/// Waits for a reason to begin the next round while we use a minority's table. That state can last
+/// for days, as with a single member or after most hosts were lost. Returns the response of a
+/// server that has come back, or else that of a long poll to the table's sender.
+follower::poll_result follower::watch_minority(const poll_result& used) {
+  const milliseconds timeout = options.timeout / retry_timeout_divisor;
+  const auto deadline = steady_clock::now() + timeout;
+  for (auto left = unresponsive_.size(); left > 0 && steady_clock::now() < deadline; --left) {
+    const http_server server = unresponsive_.front();
+    unresponsive_.pop_front();
+    if (auto received = request_table(server, 0ms, timeout); received.has_http_status)
+      return received;
+    unresponsive_.push_back(server);
+  }
+  accept(used);  // Clears the errors of the retries.
+  return request_table(used.sender, options.heartbeat, options.timeout);
 }
 
 std::vector<http_server> follower::resolve(const std::string& address) {
@@ -218,7 +262,8 @@ std::vector<http_server> follower::resolve(const std::string& address) {
 
 /// Requests the table. The member responds as soon as its table differs from `last_received_`, or
 /// else confirms that table after `wait`.
-follower::poll_result follower::request_table(const http_server& server, milliseconds wait) {
+follower::poll_result follower::request_table(const http_server& server, milliseconds wait,
+                                              milliseconds timeout) {
   if (!sleep_until(last_request_at_ + request_interval)) return {};
   last_request_at_ = steady_clock::now();
   char tag[17];
@@ -226,13 +271,13 @@ follower::poll_result follower::request_table(const http_server& server, millise
   const auto target = "/ring/table?format=1&after=" + std::string(tag) +
                       "&timeout_ms=" + std::to_string(wait.count()) +
                       "&ring=" + base::percent_encoded(options.ring) + "&cluster=" + cluster_id_;
-  const auto received = http_get(
-      server, {target, options.token, options.timeout, wait + options.timeout, stop_event_.get()});
+  const auto received =
+      http_get(server, {target, options.token, timeout, wait + timeout, stop_event_.get()});
   const auto* path = std::get_if<std::string>(&server);
   const auto address = path ? *path : std::get<endpoint>(server).to_string();
   if (!received) return fail(address, received);
   const auto& [status, body, cluster] = *received;
-  if (status == 204 && last_received_->tag != 0) return {last_received_, true};
+  if (status == 204 && last_received_->tag != 0) return {last_received_, true, server};
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
     const auto reason = base::in_one_line(redacted_first_line(body, options.token));
@@ -243,7 +288,20 @@ follower::poll_result follower::request_table(const http_server& server, millise
   if (!parsed) return fail(address, parsed);
   parsed->cluster = cluster;
   last_received_ = std::make_shared<table>(std::move(*parsed));
-  return {last_received_, true};
+  return {last_received_, true, server};
+}
+
+/// Uses a table of the majority immediately. Any other table only becomes a candidate of the round.
+void follower::consider(const poll_result& received, round& progress) {
+  if (!received.sent_table) return;
+  const auto& best = progress.best_minority.sent_table;
+  if (!received.sent_table->minority) {
+    accept(received);
+    progress = {.has_majority_table = true};
+    unresponsive_.clear();
+  } else if (!best || !is_smaller_side(*received.sent_table, *best)) {
+    progress.best_minority = received;
+  }
 }
 
 void follower::accept(const poll_result& given) {

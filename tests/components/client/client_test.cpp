@@ -21,6 +21,7 @@
 #include "control/server/listening_socket.hpp"
 #include "control/support.hpp"
 #include "control/table_feed.hpp"
+#include "support/attempts.hpp"
 #include "support/hex.hpp"
 #include "support/thrown_by.hpp"
 
@@ -308,6 +309,41 @@ TEST_CASE(
   REQUIRE(eventually([&] { return requests_at_first_table > 0; }));
   CHECK(requests_at_first_table == 16);
   CHECK(client.ring().fingerprint() == 3);
+}
+
+TEST_CASE("a client of a lone member alternates between a long poll and one other request") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
+  scripted_server server(listener.socket());
+  server.respond_with(table_response(1, true, "a"));
+  const lifering::ring_client client({.members = {directory / "s"}, .timeout = 60s});
+  REQUIRE(server.await_processed(18));  // The first search takes 16 requests.
+  CHECK_THAT(server.requests()[16], ContainsSubstring("&timeout_ms=5000&"));
+  CHECK_THAT(server.requests()[18], ContainsSubstring("&timeout_ms=5000&"));
+}
+
+TEST_CASE("lost hosts don't delay a minority's changes, and are used again when they return") {
+  const scratch_directory directory;
+  const lifering::control::listening_socket survivor(directory / "s"), lost(directory / "t"),
+      returning(directory / "u");
+  scripted_server server(survivor.socket());
+  char id = 1;
+  server.respond_with(table_response(id, true, "ab"));
+  const lifering::ring_client client(
+      {.members = {directory / "s", directory / "t", directory / "u"}, .timeout = 1s});
+  const auto has_latest = [&] {
+    return client.ring().fingerprint() == static_cast<std::uint64_t>(id);
+  };
+  REQUIRE(eventually(has_latest));
+  CHECK(best_time_is_below(1900ms, [&] {  // Waiting for both lost hosts would take 2 s.
+    const auto began = std::chrono::steady_clock::now();
+    server.respond_with(table_response(++id, true, "a"));
+    REQUIRE(eventually(has_latest));
+    return std::chrono::steady_clock::now() - began;
+  }));
+  scripted_server majority(returning.socket());
+  majority.respond_with(table_response(++id, false, "cde"));
+  CHECK(eventually(has_latest));
 }
 
 TEST_CASE("each kind of bad response has a specific error, which the next table clears") {

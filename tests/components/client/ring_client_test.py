@@ -89,9 +89,21 @@ class Client(unittest.TestCase):
         client = self.follow(server)
         for expected in (large, medium):
             eventually(lambda: client.table and client.table.tag == expected.tag)
-            enough = server.requests + 40
+            enough = server.requests + 20
             eventually(lambda: self.assertEqual(client.table.tag, expected.tag) or server.requests >= enough)
             sides = itertools.cycle([small, medium, small])
+
+    def test_after_hosts_were_lost_the_client_long_polls_the_survivor_and_still_finds_a_majority(self):
+        first, smaller, majority = (table_server.Table(dict.fromkeys(names, ""), ["a", "a"], minority=len(names) < 3)
+                                    for names in ("ab", "a", "acd"))
+        survivor = table_server.Survivor(first)
+        client = RingClient(survivor.addresses, timeout=0.5)
+        self.addCleanup(client.close)
+        eventually(lambda: survivor.STEADY_STATE.search(survivor.log), lambda: survivor.log)
+        survivor.member.table = smaller
+        eventually(lambda: client.table.tag == smaller.tag)
+        survivor.restore_a_host(majority)
+        eventually(lambda: client.table.tag == majority.tag)
 
     def test_the_client_keeps_the_cluster_id_of_the_first_table_that_it_used(self):
         foreign = table_server.TableServer(table_server.Table({"x": ""}, ["x", "x"], minority=True), cluster="other")
