@@ -23,6 +23,16 @@ std::uint32_t view_checksum(const member_list& members) {
   return crc32(text);
 }
 
+std::vector<endpoint> failing_configured_seeds(const cluster& local) {
+  const auto failing = extension(local).failing_seeds();
+  std::vector<endpoint> found;
+  for (const auto& [seed, addresses] : configured_seeds(local)) {
+    for (const endpoint& address : addresses)
+      if (std::ranges::count(failing, address) > 0) found.push_back(address);
+  }
+  return found;
+}
+
 /// The addresses at which the other side of a cluster that is split by its encryption key or
 /// transport may be, the latest evidence first. They are those of absent members and of seeds, so
 /// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
@@ -37,7 +47,7 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   const auto gone = monitor(local).tombstones();
   // A member that is alone already reports why its seeds reject it.
   const auto seeds =
-      local.members().size() > 1 ? extension(local).failing_seeds() : std::vector<endpoint>();
+      local.members().size() > 1 ? failing_configured_seeds(local) : std::vector<endpoint>();
   std::vector<endpoint> suspects;
   const auto add = [&suspects](const endpoint& address) {
     if (std::ranges::count(suspects, address) == 0) suspects.push_back(address);

@@ -217,16 +217,14 @@ std::vector<std::string> unknown_absences(const cluster& local,
 /// side of a partition have restarted at the same time, only their seeds reveal the other side.
 std::vector<std::string> absent_seeds(const cluster& local, const member_list& members) {
   constexpr std::size_t max_inspections = 8;
-  constexpr std::uint16_t default_port = 7946;
   const auto gone = monitor(local).tombstones();
   std::vector<std::pair<endpoint, std::future<result<inspection>>>> unknown;
   std::vector<std::string> absent;
   const auto add_absent = [&absent](const std::string& seed) {
     absent.push_back("seed " + seed + " (not responding)");
   };
-  auto seeds = extension(local).seeds();
+  const seed_lookups seeds = configured_seeds(local);
   for (const std::string& seed : monitor(local).settings().seeds) {
-    if (const auto literal = endpoint::parse(seed, default_port)) seeds[seed] = {*literal};
     if (!seeds.contains(seed)) add_absent(seed);  // The name has not been resolved.
   }
   for (const auto& [seed, addresses] : seeds) {

@@ -60,6 +60,20 @@ std::chrono::milliseconds query_timeout(const cluster& local) {
   return query_timeout(local, local.members().size());
 }
 
+seed_lookups configured_seeds(const cluster& local) {
+  constexpr std::uint16_t default_port = 7946;
+  const seed_lookups resolved = extension(local).seeds();
+  seed_lookups configured;
+  for (const std::string& seed : monitor(local).settings().seeds) {
+    if (const auto literal = endpoint::parse(seed, default_port)) {
+      configured[seed] = {*literal};
+    } else if (resolved.contains(seed)) {
+      configured[seed] = resolved.at(seed);
+    }
+  }
+  return configured;
+}
+
 bool is_inspectable(const endpoint& address) {
   return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }

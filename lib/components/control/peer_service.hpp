@@ -80,6 +80,11 @@ std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t me
 std::chrono::milliseconds query_timeout(const cluster& local, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& local);
 
+/// The addresses of `options::seeds`, without the names that have not been resolved yet. Seeds that
+/// were only passed to a join are not evidence of an absent member: they may be mistyped, and only
+/// a restart removes them.
+seed_lookups configured_seeds(const cluster& local);
+
 /// Whether this is the address of a single process, to which we can send a test packet.
 bool is_inspectable(const endpoint& address);
 

@@ -392,15 +392,28 @@ TEST_CASE_METHOD(
   CHECK(eventually_contains('c', R"("well":true)"));
 }
 
-TEST_CASE_METHOD(
-    managed_trio,
-    "an unresponsive seed from an earlier join blocks a key rotation unless it is forced",
-    "[operations][long]") {
-  static_cast<void>(a.member.join({own_host() + ":1"}, 1s));
-  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().empty(); }));
-  CHECK_THAT(a.rotate().body, ContainsSubstring("absent: seed " + own_host()));
-  check_keys(first_key);
-  CHECK((*a.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200);
+TEST_CASE_METHOD(managed_trio,
+                 "a mistyped join neither makes the cluster unhealthy nor blocks a key rotation",
+                 "[operations][long]") {
+  managed_member stranger(managed_options("stranger"), 'b');
+  CHECK_FALSE(a.member.join({own_host() + ":1"}, 1s));
+  CHECK(a.member.join(seeds_of(stranger.member)).error() == lifering::errc::wrong_key);
+  REQUIRE(eventually([this] { return lifering::extension(a.member).failing_seeds().size() == 2; }));
+  CHECK(eventually([this] { return b.status().find(R"("well":true)") != std::string::npos; }));
+  CHECK(eventually([this] { return a.rotate().status == 200; }));
+}
+
+TEST_CASE("an unresponsive configured seed blocks a key rotation unless it is forced",
+          "[operations][long]") {
+  managed_member a(managed_options("a"));
+  auto options = managed_options("b");
+  options.seeds = {seeds_of(a.member)[0], own_host() + ":1"};
+  managed_member b(options);
+  CHECK(eventually(
+      [&] { return b.rotate().body.find("absent: seed " + own_host()) != std::string::npos; }));
+  CHECK(eventually([&] {
+    return (*b.routes)({"POST", "/keys/rotate", {{"force", ""}}}).status == 200;
+  }));
 }
 
 TEST_CASE_METHOD(managed_trio,
