@@ -178,6 +178,30 @@ void mark_missing_keys(key_reports& reports) {
   }
 }
 
+/// Records a problem for each member whose keys differ from another member's. Such a difference is
+/// harmless for now, but shows that a step of a manual rotation has not reached all members, so the
+/// next step would lock some of them out.
+void mark_differing_keys(key_reports& reports) {
+  std::map<std::string, member_names> holders, primary_holders;
+  for (const auto& [name, report] : reports) {
+    for (const auto& id : report.ids)
+      holders[id].push_back(name);
+    if (!report.ids.empty()) primary_holders[report.ids.front()].push_back(name);
+  }
+  if (holders.empty()) return;
+  const auto usual_primary = std::ranges::max_element(
+      primary_holders, {}, [](const auto& each) { return each.second.size(); });
+  for (auto& [name, report] : reports) {
+    for (const auto& [id, names] : holders) {
+      if (report.problem.empty() && std::ranges::count(report.ids, id) == 0)
+        report.problem = "encryption key " + id + " is only on " + base::name_list(names);
+    }
+    if (report.problem.empty() && report.ids.front() != usual_primary->first)
+      report.problem =
+          "the primary key differs from that of " + base::name_list(usual_primary->second);
+  }
+}
+
 /// If any member has a problem, throws an http_error that lists those members and then states the
 /// `consequence`.
 void require_no_problem(const key_reports& reports, int status, const std::string& consequence) {
@@ -335,6 +359,7 @@ response get_keys(context& shared, const request& req) {
   for (const member& each : monitor(shared.cluster).tombstones())
     if (each.state == member_state::failed) reports[each.name].problem = "failed";
   mark_missing_keys(reports);
+  mark_differing_keys(reports);
   auto members = json::array();
   for (const auto& [name, report] : reports)
     members.push_back({{"name", name},

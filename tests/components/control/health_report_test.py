@@ -303,6 +303,21 @@ class Why(Case):
 
 
 class Keys(Case):
+    def test_the_key_list_has_a_problem_until_a_step_of_a_manual_rotation_has_reached_all_members(self):
+        a, b, c = self.trio(own=lambda name: self.key_file(name, "a"))
+        problems = lambda: [each["problem"] for each in a.get("/keys")["members"]]
+
+        def step(command, expected):
+            for members, patterns in [((a, b), expected), ((c,), ["", "", ""])]:
+                for each in members:
+                    each.send_command(command)
+                eventually(lambda: all(map(re.fullmatch, patterns, problems())), problems)
+
+        step("key add " + "b" * 64, ["", "", 'encryption key .* is only on "a" and "b"'])
+        old, new = a.get("/keys")["members"][0]["keys"]
+        step("key use " + new, ["", "", 'the primary key differs from that of "a" and "b"'])
+        step("key remove " + old, [f'encryption key {old} is only on "c"'] * 2 + [""])
+
     def test_a_key_rotation_requires_all_expected_members_unless_forced_even_if_all_are_drained(self):
         a, b, c = self.trio("--bootstrap-expect", "3", own=lambda name: self.key_file(name, "a"))
         for each in (a, b):

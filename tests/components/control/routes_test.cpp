@@ -677,10 +677,11 @@ TEST_CASE(
   for (const std::string mode : {"off", "accept"}) {
     const auto keys = always_respond(all.c, "lifering.keys",
                                      R"({"ids":["k","l"],"problem":"","mode":")" + mode + "\"}");
-    CHECK(all.eventually_contains({"GET", "/keys"},
-                                  R"({"name":"b","encryption":"off","keys":[],"problem":")" +
-                                      std::string(mode == "off" ? "" : "missing encryption key k") +
-                                      "\"}"));
+    CHECK(all.eventually_contains(
+        {"GET", "/keys"}, R"({"name":"b","encryption":"off","keys":[],"problem":")" +
+                              std::string(mode == "off" ? R"(encryption key k is only on \"c\")"
+                                                        : "missing encryption key k") +
+                              "\"}"));
     keys.remove();
   }
   const freezer frozen(all.c);
