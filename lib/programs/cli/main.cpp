@@ -29,23 +29,27 @@ struct command {
   int default_timeout = 10;  ///< In seconds.
 };
 
+/// The default timeout, in seconds, of the commands for which the member queries its peers. With
+/// `--profile wan`, it waits 15 s for an unresponsive peer, and may do so several times.
+constexpr int cluster_query_timeout = 60;
+
 /// Every command also needs a section in help.txt.
 constexpr command commands[] = {
     {"members", "[--all]", 0, 0, run_members},
-    {"status", "", 0, 0, run_status},
-    {"why", "NAME|HOST:PORT", 1, 1, run_why, 60},
-    {"keys", "list|rotate [--force]", 0, 1, run_keys, 60},
-    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling, 60},
+    {"status", "", 0, 0, run_status, cluster_query_timeout},
+    {"why", "NAME|HOST:PORT", 1, 1, run_why, cluster_query_timeout},
+    {"keys", "list|rotate [--force]", 0, 1, run_keys, cluster_query_timeout},
+    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling, cluster_query_timeout},
     {"owner", "KEY [--ring NAME]", 1, 1, run_owner},
     {"held", "[--all]", 0, 0, run_held},
     {"pins", "", 0, 0, run_pins},
     {"pin", "KEY MEMBER", 2, 2, run_pin},
     {"unpin", "KEY", 1, 1, run_unpin},
     {"dedicate", "MEMBER [--off]", 1, 1, run_dedicate},
-    {"balancer", "pause|resume", 1, 1, run_balancer},
+    {"balancer", "pause|resume", 1, 1, run_balancer, cluster_query_timeout},
     {"watch", "", 0, 0, run_watch},
-    {"drain", "[NAME] [--wait]", 0, 1, run_drain},
-    {"uncordon", "[NAME] [--wait]", 0, 1, run_uncordon},
+    {"drain", "[NAME] [--wait]", 0, 1, run_drain, cluster_query_timeout},
+    {"uncordon", "[NAME] [--wait]", 0, 1, run_uncordon, cluster_query_timeout},
     {"leave", "", 0, 0, run_leave, 25},
     {"join", "HOST[:PORT]...", 1, 32, run_join},
     {"force-leave", "NAME", 1, 1, run_force_leave},
@@ -138,7 +142,7 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
        }},
       {"timeout", "S",
        "timeout in seconds. The default is 10 for most commands, 25 for 'leave', and 60 for 'why', "
-       "'keys' and each step of 'rolling'",
+       "'status', 'keys', 'balancer', 'drain', 'uncordon' and each step of 'rolling'",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
   for (const std::string_view name : {"all", "force", "off", "wait"}) {

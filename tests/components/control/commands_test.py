@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 import urllib.parse
 
@@ -89,7 +90,7 @@ class Changes(Case):
         default = "timeout_ms=10000"
         pins_file = "The pin survives a restart of b only if that member uses --pins-file."
         for line, response, request, *lines in [
-            ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
+            ("drain", {"name": "a", "phase": "draining"}, "/drain?timeout_ms=60000&wait=0", "a is draining."),
             ("uncordon --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/uncordon?timeout_ms=600000&wait=1",
              "a is serving. All members have updated their hash ring."),
             ("drain b", {}, "/phase?name=b&phase=draining", "Sent the drain request to b."),
@@ -314,6 +315,15 @@ class Errors(Case):
 
 
 class Timeouts(Case):
+    def test_by_default_status_waits_longer_than_a_member_on_a_wan_waits_for_a_peer(self):
+        class SlowHandler(Handler):
+            def do_GET(self):
+                time.sleep(16)
+                super().do_GET()
+
+        self.server.RequestHandlerClass = SlowHandler
+        self.check_output("status", [{"summary": "Blocked.", "suspect": None, "well": False}], ["GET /status"], ["Blocked."], 75)
+
     def test_a_request_to_an_unresponsive_member_times_out(self):
         with socket.socket(socket.AF_UNIX) as unresponsive:
             unresponsive.bind(str(self.directory / "silent.sock"))
