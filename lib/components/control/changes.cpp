@@ -1,10 +1,32 @@
 // The routes that change this member.
+#include <algorithm>
 #include <sstream>
 #include <thread>
 
 #include "control/routes.hpp"
 
 namespace lifering::control {
+
+void warn_if_last_owner(const cluster& local, const member& drained, json& body) {
+  if (drained.weight.owns_nothing()) return;
+  const member_list members = local.members();
+  const auto has_other_owner = [&](std::string_view ring) {
+    return std::ranges::any_of(members, [&](const member& each) {
+      return each.name != drained.name && each.takes_keys(ring);
+    });
+  };
+  const std::string remedy = " until you uncordon or start a member";
+  if (!has_other_owner("")) {
+    body["warning"] = "no other member is serving, so the keys have no owner" + remedy;
+    return;
+  }
+  std::vector<std::string> rings;
+  for (const std::string& name : offered_services(local))
+    if (drained.services.contains(name) && !has_other_owner(name)) rings.push_back(name);
+  if (rings.empty()) return;
+  body["warning"] = "no other member is serving " + base::name_list(rings) +
+                    ", so those keys have no owner" + remedy;
+}
 
 /// POST /drain makes this member release its keys, and POST /uncordon makes it acquire them again.
 response post_drain_or_uncordon(context& shared, const request& req) {
@@ -23,6 +45,7 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   const member_names& lagging = confirmed.lagging;
   json body{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) body["lagging"] = lagging;
+  if (phase == member_phase::draining) warn_if_last_owner(local, local.self(), body);
   const std::string distrust = extension(local).reason_to_distrust_ring();
   if (phase == member_phase::serving && distrust.starts_with("rejected"))
     return error_response(

@@ -93,6 +93,10 @@ std::vector<endpoint> resolve_host_name(const cluster& local, const std::string&
 /// The JSON fields that describe the cluster's health in the responses to /status and /overview.
 json health_fields(const health_report& found);
 
+/// Adds the field "warning" to the response to a drain if no other member can take over the keys,
+/// on the cluster ring or on one of the drained member's service rings.
+void warn_if_last_owner(const cluster& local, const member& drained, json& body);
+
 // table_feed.cpp: GET /ring/table, from which clients download the owner of every segment.
 response get_table(context& shared, const request& req);
 

@@ -116,7 +116,8 @@ response post_phase(context& shared, const request& req) {
   if (phase != "draining" && phase != "serving")
     throw http_error(400,
                      "invalid phase " + base::quoted(phase) + ": expected draining or serving");
-  const std::string epoch = std::to_string(present_member(shared.cluster, req).epoch);
+  const member target = present_member(shared.cluster, req);
+  const std::string epoch = std::to_string(target.epoch);
   const question command{topic::phase, phase + ' ' + epoch, {name}};
   const auto outcome =
       messenger(shared.cluster).query(command, query_timeout(shared.cluster, 1)).or_throw();
@@ -128,7 +129,9 @@ response post_phase(context& shared, const request& req) {
   if (!outcome.responses.at(name).empty())
     throw http_error(503,
                      base::quoted(name) + " restarted before it received the command; try again");
-  return json_response({{"name", name}, {"phase", phase}});
+  json body{{"name", name}, {"phase", phase}};
+  if (phase == "draining") warn_if_last_owner(shared.cluster, target, body);
+  return json_response(body);
 }
 
 }  // namespace lifering::control

@@ -1,7 +1,9 @@
 // The commands that change a member.
+#include <iostream>
 #include <thread>
 
 #include "cli.hpp"
+#include "common/escape.hpp"
 
 namespace cli {
 namespace {
@@ -10,6 +12,11 @@ namespace {
 json post_with_timeout(const invocation& call, const std::string& path, client::query query = {}) {
   query.emplace("timeout_ms", std::to_string(call.timeout.count()));
   return call.member.post(path, query);
+}
+
+void print_warning_in(const json& response) {
+  if (const std::string warning = response.value("warning", ""); !warning.empty())
+    std::cerr << "lifering: warning: " << programs::escape(warning) << '\n';
 }
 
 /// Explains why the named member has not yet finished draining or returning to serving, or returns
@@ -34,6 +41,7 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   const auto& name = call.words[0];
   const auto deadline = std::chrono::steady_clock::now() + call.timeout;
   const auto response = call.member.post("/phase", {{"name", name}, {"phase", phase}});
+  print_warning_in(response);
   if (!call.switches.contains("--wait"))
     return print(
         call, response,
@@ -52,13 +60,17 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
 
 /// Drains a member, or lets it serve again: the one named on the command line, or else the one to
 /// which we are connected.
-int change_phase(const invocation& call, const std::string& path, const std::string& phase) {
+int change_phase(const invocation& call, const std::string& path, const std::string& phase) try {
   if (!call.words.empty()) return change_phase_of_named(call, phase);
   const bool wait = call.switches.contains("--wait");
   const auto response = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
+  print_warning_in(response);
   const char* ending = wait ? ". All members have updated their hash ring." : ".";
   return print(call, response,
                response.value("name", "") + " is " + response.value("phase", "") + ending);
+} catch (const failure& error) {
+  print_warning_in(error.details);  // A drain takes effect even if the wait for it times out.
+  throw;
 }
 
 int print_new_owner(const invocation& call, const json& response, const std::string& change) {

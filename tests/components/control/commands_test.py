@@ -123,6 +123,11 @@ class Changes(Case):
             self.check_output(line, [response], ["POST " + request], lines)
             self.check_output("--json " + line, [response], ["POST " + request], [json.dumps(response, separators=",:")])
 
+    def test_a_drain_prints_the_warning_of_the_member_on_stderr(self):
+        for line in ("drain", "drain b", "drain --json"):
+            code, _, message = self.run_lifering(line, {"warning": "no owner"})
+            self.assertEqual((code, message), (0, "warning: no owner"))
+
     def test_a_drain_of_another_member_waits_only_for_that_member(self):
         drained = member("b", "draining")
         others_are_unhealthy = status(drained, problems=["c is sick"], unresponsive=["c"], rebalancing=["c"])

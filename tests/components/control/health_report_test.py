@@ -339,6 +339,14 @@ class Routes(Case):
                 self.assertEqual((event["member"]["name"], event.pop("changed")), (who.name, [field]))
                 eventually(lambda: event in a.printed())
 
+    def test_a_drain_warns_if_it_leaves_a_ring_without_an_owner(self):
+        a, b, c = self.trio(own=lambda name: ("--named-service", "db=h:1") if name != "a" else ())
+        self.assertNotIn("warning", c.post("/drain?wait"))
+        self.assertIn('no other member is serving "db"', a.post("/phase?name=b&phase=draining")["warning"])
+        b.post("/drain?wait")
+        self.assertIn("the keys have no owner", a.post("/drain")["warning"])
+        self.assertNotIn("warning", a.post("/uncordon"))
+
     def test_every_route_returns_the_expected_response(self):
         a, b, c = self.trio("--named-service", "db=h:1", own=lambda name: self.key_file(name, "a"))
         self.assertIn("<title>", a.fetch("GET", "/")[1])
