@@ -29,7 +29,8 @@
 //
 // Limitations: during a move, both members get requests for about a second, and `max_width` can be
 // exceeded for two rounds. Keys of one segment move together. For spikes of a few seconds, use
-// ring_table::pick().
+// ring_table::pick(). Only the cluster ring is balanced, and not a service ring that lacks some of
+// the members.
 #pragma once
 
 #include <chrono>

@@ -118,7 +118,9 @@ enum class end_cause : std::uint8_t {
 };
 
 /// This member has permanently left the cluster or stopped. The event is delivered exactly once,
-/// even to listeners that are added later.
+/// even to listeners that are added later. However, the cluster's destructor discards undelivered
+/// events, and wait_for_termination() doesn't wait for listeners. If you rely on this event, call
+/// cluster::stop() before you destroy the object.
 struct end_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When the member terminated.

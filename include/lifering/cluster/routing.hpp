@@ -91,6 +91,9 @@ class LIFERING_API routing {
 
   /// Removes a key's pin, if it has one. Errors: unreachable if the key is pinned to a failed
   /// member, because only that member stores the pin and would bring it back when it returns.
+  ///
+  /// If that member has left, as during a graceful restart, the call succeeds without effect. The
+  /// member restores the pin from its `options::pins_file`, so unpin the key after the restart.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
   pending_call unpin(std::string_view key, callback<result<>> done) const;
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,
