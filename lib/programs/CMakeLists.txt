@@ -1,4 +1,4 @@
-# The programs that are installed. examples/guide/http.md says what each of them does.
+# The programs that are installed. examples/guide/control-api.md says what each of them does.
 
 add_subdirectory(common)
 add_subdirectory(agent)

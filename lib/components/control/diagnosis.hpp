@@ -17,7 +17,7 @@ namespace lifering::control {
 
 /// One result of `lifering why`: a fault of the examined process, or that it has none.
 struct finding {
-  /// An identifier such as "wrong_key". examples/guide/http.md lists them all.
+  /// An identifier such as "wrong_key". examples/guide/control-api.md lists them all.
   std::string cause;
   /// Where the fault must be repaired: "here" (the host of this member), "there" (the host of the
   /// examined process), "between" the two, or "unknown".

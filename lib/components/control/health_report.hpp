@@ -13,7 +13,7 @@ namespace lifering::control {
 
 /// One reason why the cluster is unhealthy.
 struct fault {
-  /// An identifier such as "degraded". examples/guide/http.md lists them all.
+  /// An identifier such as "degraded". examples/guide/control-api.md lists them all.
   std::string cause;
   member_names members;  ///< The members that are unhealthy for this reason, if any.
   std::string text;      ///< A description, such as `"a" has failed`.

@@ -1,4 +1,4 @@
-"""Takes the picture of the status page for examples/guide/http.md.
+"""Takes the picture of the status page for examples/guide/control-api.md.
 
     python3 -B tests/components/control/draw_page.py build/release/bin/lifering-agent examples/guide/page.png
 """
