@@ -3,6 +3,7 @@
 #
 #   cmake/install-deps.sh core           dependencies of the core, the cache, ownership and the balancer
 #   cmake/install-deps.sh build          dependencies of the command-line tools, and of all libraries except the stores and the HTTP router
+#   cmake/install-deps.sh build http     also the headers of Boost, for the HTTP router
 #   cmake/install-deps.sh build test     also the dependencies of the short test suite
 #   cmake/install-deps.sh build test all also the dependencies of the full test suite
 #   cmake/install-deps.sh build package  dependencies for building the Debian packages, including all libraries
@@ -56,13 +57,14 @@ for group in "$@"; do
     --check) only_check=true ;;
     core) wanted+=("${core[@]}") wanted_for_dnf+=("${core_for_dnf[@]}") ;;
     build) wanted+=("${build[@]}") wanted_for_dnf+=("${build_for_dnf[@]}") ;;
+    http) wanted+=(libboost-dev) wanted_for_dnf+=(boost-devel) ;;
     test) wanted+=("${test[@]}") wanted_for_dnf+=("${test_for_dnf[@]}") ;;
     all) wanted+=("${all[@]}") ;;
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     *)
-      log "unknown package group '$group': expected 'core', 'build', 'test', 'all', 'package', 'release' or 'kubernetes'."
+      log "unknown package group '$group': expected 'core', 'build', 'http', 'test', 'all', 'package', 'release' or 'kubernetes'."
       exit 2
       ;;
   esac

@@ -3,8 +3,8 @@
 add_subdirectory(basics)
 
 # The service of tutorial.md, which has a separate test. Readers of the tutorial build it with services/greeter/CMakeLists.txt.
-if(LIFERING_CONTROL AND lifering_httplib_FOUND)
-  lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
+if(LIFERING_HTTP AND LIFERING_CONTROL AND lifering_httplib_FOUND)
+  lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::http lifering::control PkgConfig::lifering_httplib)
 endif()
 
 if(NOT LIFERING_BUILD_SERVICES)

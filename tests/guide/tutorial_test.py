@@ -16,6 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -53,12 +54,27 @@ def expect_greetings_for_many_clients():
                 kept.request("GET", f"/hello/{user}")
                 reply = kept.getresponse()
                 text = reply.read().decode()
-                if reply.status == 307:
-                    text = get(reply.headers["Location"].removeprefix("http://"))
                 assert text.startswith(f"Hello {user},"), f"{user} got {reply.status} {text!r}"
 
     with concurrent.futures.ThreadPoolExecutor(60) as pool:
         list(pool.map(client, range(60)))
+
+
+@contextlib.contextmanager
+def no_request_fails(user):
+    """Sends the user's requests to the first member meanwhile."""
+    must_stop = threading.Event()
+
+    def client():
+        while not must_stop.wait(0.05):
+            text = get(f"127.0.0.1:8001/hello/{user}")
+            assert text.startswith(f"Hello {user},"), text
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as cleanup:
+        cleanup.callback(must_stop.set)
+        requests = pool.submit(client)
+        yield
+    requests.result()
 
 
 def steps_of_page():
@@ -116,14 +132,16 @@ def follow(greeter):
         expect_greetings_for_many_clients()
         expect_greetings(query[1], (8001, 8002, 8003))
 
-        paste(*crash)
+        with no_request_fails("alice"):  # The router sends a read again.
+            paste(*crash)
         expect_event("greeter-3 failed")
         expect_greetings(crash[1], (8001, 8002))
 
         paste(*restart)
         expect_greetings(restart[1], (8001, 8002, 8003))
 
-        paste(*stop_third)  # The block's `wait` fails unless the member exits with status 0.
+        with no_request_fails("alice"):
+            paste(*stop_third)  # The block's `wait` fails unless the member exits with status 0.
         expect_event("greeter-3 left")
         paste(*stop_others)
 

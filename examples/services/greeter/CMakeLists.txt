@@ -11,4 +11,4 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(httplib REQUIRED IMPORTED_TARGET cpp-httplib)
 
 add_executable(greeter greeter.cpp)
-target_link_libraries(greeter PRIVATE lifering::lifering lifering::control PkgConfig::httplib)
+target_link_libraries(greeter PRIVATE lifering::http lifering::control PkgConfig::httplib)

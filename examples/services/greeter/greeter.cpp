@@ -1,46 +1,16 @@
 #include <httplib.h>
-#include <sys/socket.h>
 
 #include <csignal>
 #include <iostream>
-#include <lifering/cluster.hpp>
+#include <lifering/http.hpp>
 #include <stdexcept>
 #include <string>
 #include <thread>
 
-// Handles the request if this member owns the user. Otherwise, redirects the client to the owner.
-void greet(const lifering::cluster& cluster, const httplib::Request& request,
-           httplib::Response& response) {
-  const std::string user = request.matches[1];
-  const std::string self = cluster.name();
-  const auto owner = cluster.owner(user);
-
-  if (!owner) {
-    response.status = 503;  // No member currently owns keys. The client can retry.
-  } else if (owner->name == self || request.has_param("redirected")) {
-    response.set_content("Hello " + user + ", this is " + self + "\n", "text/plain");
-  } else {
-    response.set_redirect("http://" + owner->service + request.path + "?redirected=1", 307);
-  }
-}
-
-// Opens the HTTP port. Overrides three cpp-httplib defaults that cause problems under load.
-void open_port(httplib::Server& server, int port) {
-  // Disable keep-alive, because each idle connection would occupy a worker thread.
-  server.set_keep_alive_max_count(1);
-
-  // Use SO_REUSEADDR instead of SO_REUSEPORT, so that two processes cannot share the port.
-  int listener = -1;
-  server.set_socket_options([&listener](int socket) {
-    listener = socket;
-    const int enable = 1;
-    setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &enable, sizeof enable);
-  });
-  if (!server.bind_to_port("127.0.0.1", port))
-    throw std::runtime_error("failed to listen on HTTP port " + std::to_string(port));
-
-  // Increase the listen backlog from the default of 5.
-  listen(listener, SOMAXCONN);
+// Returns "alice" for "/hello/alice?language=en". The router and the handler must agree on the key.
+std::string user_in(const std::string& target) {
+  const std::string path = target.substr(0, target.find('?'));
+  return path.substr(path.rfind('/') + 1);
 }
 
 int main(int argc, char** argv) try {
@@ -55,11 +25,11 @@ int main(int argc, char** argv) try {
   options.cluster = "tutorial";                          // The same on all members.
   options.bind = "127.0.0.1:710" + number;               // The gossip address.
   options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // The members to contact first.
-  options.service = "127.0.0.1:800" + number;            // The HTTP address advertised to peers.
+  options.service = "127.0.0.1:800" + number;            // The HTTP address for clients and peers.
   options.control = "127.0.0.1:900" + number;            // The address of the status page.
 
-  // The cluster is static so that the signal handler can access it.
-  static lifering::cluster cluster(options);
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster(options);
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.on_event([](const lifering::member_event& event) {
@@ -67,25 +37,35 @@ int main(int argc, char** argv) try {
   });
   cluster.start();
 
+  // An ordinary HTTP server, on a port that only the router uses.
   httplib::Server server;
-  server.Get(R"(/hello/(\w+))", [](const httplib::Request& request, httplib::Response& response) {
-    greet(cluster, request, response);
+  server.Get(R"(/hello/\w+)", [](const httplib::Request& request, httplib::Response& response) {
+    const std::string user = user_in(request.target);
+    response.set_content("Hello " + user + ", this is " + cluster.name() + "\n", "text/plain");
   });
-  open_port(server, 8000 + std::stoi(number));
+  // Older versions of cpp-httplib would parse the rest of a rejected request as another request.
+  server.set_keep_alive_max_count(1);
+  const int port = server.bind_to_any_port("127.0.0.1");
+  if (port < 0) throw std::runtime_error("failed to open a port for the HTTP server");
+
+  // The router listens at options.service, and passes each request to the owner of its key.
+  lifering::http_options routing;
+  routing.server = "127.0.0.1:" + std::to_string(port);
+  routing.workers = CPPHTTPLIB_THREAD_POOL_COUNT;
+  routing.key = [](const lifering::http_request& request) { return user_in(request.target); };
+  lifering::http_router router(cluster, routing);
+
   std::thread server_thread([&] { server.listen_after_bind(); });
   while (!server.is_running())  // Until then, server.stop() would have no effect.
     std::this_thread::yield();
 
-  // The HTTP port is open, so this member can start owning keys.
-  if (const auto serving = cluster.serve_when_joined(); !serving)
-    std::cerr << "Not serving: " << serving.message() << '\n';
-
-  // After a signal, keep serving requests until the peers have taken over this member's keys.
-  const auto outcome = cluster.wait_for_termination();
+  // Returns after a signal, when the peers have taken over the keys and all requests are complete.
+  const auto outcome = router.serve();
   if (!outcome) std::cerr << "greeter: " << outcome.message() << '\n';
 
   server.stop();
   server_thread.join();
+  cluster.stop();  // Delivers the last events and log lines.
   return outcome ? 0 : 1;
 } catch (const std::exception& error) {
   std::cerr << "greeter: " << error.what() << '\n';
