@@ -4,6 +4,7 @@
     python3 -B tests/bench/bench_proxies.py haproxy|nginx [RUNS]
 
 wrk sends requests of 10,000 tenants to five services. The two configurations take turns, two seconds each.
+Both reuse their connections to the services.
 """
 import os
 import pathlib
@@ -39,7 +40,7 @@ def cpu_seconds(proxy):
 
 
 def microseconds(kind, edits):
-    with PROXIES[kind]([server.address], edits) as proxy:
+    with PROXIES[kind]([server.address], PROXIES[kind].keep_alive + edits) as proxy:
         proxy.await_ring(server.table.tag)
         (proxy.directory / "keys.lua").write_text(SCRIPT)
         before = cpu_seconds(proxy)

@@ -145,6 +145,7 @@ class Haproxy(Proxy):
     members_pattern = r"  server a .*?127.0.0.3:7947\n"
     key_of_header, key_of_cookie, key_of_path = "req.fhdr(x-tenant,1)", "req.cook(tenant)", "path,field(3,/),url_dec"
     named_ring = ("global\n", "global\n  setenv LIFERING_RING_tenants history\n")
+    keep_alive = [("  option http-server-close\n", "")]
     max_connections = 400  # By default HAProxy reserves memory for as many connections as the system allows.
 
     def list_of(self, members):
@@ -161,6 +162,7 @@ class Nginx(Proxy):
     key_of_header, key_of_cookie = "ngx.var.http_x_tenant", "ngx.var.cookie_tenant"
     key_of_path = 'ngx.var.uri:match("^/[^/]*/([^/]*)")'
     named_ring = ("members = {", 'ring = "history", members = {')
+    keep_alive = [("# keepalive", "keepalive"), ("Connection close", 'Connection ""')]
 
     def list_of(self, members):
         return "members = {" + ", ".join(f'"{address}"' for address in members) + "}"
