@@ -11,6 +11,14 @@ if(NOT LIFERING_BUILD_SERVICES)
   return()
 endif()
 
+if(TARGET greeter AND NOT LIFERING_SANITIZE)
+  set(links lifering::http lifering::control PkgConfig::lifering_httplib)
+  lifering_program(route_tenants SOURCES services/route_tenants.cpp LINKS ${links} lifering::balancer)
+  if(TARGET lifering::cache)
+    lifering_program(user_cache SOURCES services/user_cache.cpp LINKS ${links} lifering::cache)
+  endif()
+endif()
+
 # The services on Boost.Beast, which is slow to compile. Readers of the guide build them with services/CMakeLists.txt.
 find_package(Boost 1.74 CONFIG QUIET)
 if(Boost_FOUND AND NOT LIFERING_SANITIZE)
@@ -34,17 +42,9 @@ if(Boost_FOUND AND NOT LIFERING_SANITIZE)
   endfunction()
 
   find_package(PostgreSQL QUIET)
-  guide_service(user_cache lifering::cache)
-  guide_service(route_tenants lifering::balancer)
-  guide_service(pins)
   guide_service(shop lifering::cache lifering::balancer PostgreSQL::PostgreSQL)
-
-  if(LIFERING_CONTROL)
-    lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp
-      LINKS http_server lifering::balancer lifering::control)
-  endif()
 elseif(NOT Boost_FOUND)
-  message(STATUS "Skipping the example services (shop, tenant_router and others): requires Boost 1.74 or later")
+  message(STATUS "Skipping example shop: requires Boost 1.74 or later")
 endif()
 
 if(NOT LIFERING_HAS_GRPC)

@@ -10,11 +10,10 @@ target_compile_definitions(http_server PUBLIC BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO
 
 function(add_service name)
   add_executable(${name} ${name}.cpp)
-  target_link_libraries(${name} PRIVATE http_server lifering::control ${ARGN})
+  target_link_libraries(${name} PRIVATE lifering::http lifering::control PkgConfig::httplib ${ARGN})
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 endfunction()
 
 add_service(user_cache lifering::cache)
 add_service(route_tenants lifering::balancer)
-add_service(pins)
-add_service(shop lifering::cache lifering::balancer PostgreSQL::PostgreSQL)
+add_service(shop http_server lifering::cache lifering::balancer PostgreSQL::PostgreSQL)

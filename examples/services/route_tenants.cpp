@@ -1,52 +1,51 @@
-// Redirects each request to a member that serves its tenant. A balancer moves hot tenants.
-// guide/balancer.md explains it.
+// Routes requests by the header X-Tenant, and responds with the name of the member that serves
+// them. A balancer moves hot tenants, and an operator can pin them. guide/balancer.md explains it.
+#include <httplib.h>
+
+#include <chrono>
 #include <csignal>
 #include <iostream>
 #include <lifering/balancer.hpp>
-#include <random>
-#include <string>
+#include <lifering/http.hpp>
 
 #include "environment.hpp"
-#include "http_server.hpp"
-
-// The HTTP address of the member that should get this request. Empty if there is none.
-std::string target_of(const lifering::cluster& cluster, const std::string& tenant) {
-  thread_local std::minstd_rand random(std::random_device{}());
-  const auto ring = cluster.ring();
-  const auto members = cluster.members();
-  const lifering::ring_node* node = ring.route(tenant, random());
-  const lifering::member* target = node ? members.find(node->name) : nullptr;
-  return target ? target->service : "";
-}
+#include "local_server.hpp"
 
 int main() try {
-  static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
+  lifering::options options = lifering::options_from_environment(default_addresses());
+  options.pins_file = options.name + ".pins";  // Persists the changes of `lifering pin`.
+
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster(options);
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  const double min_load = number_variable("MIN_LOAD", 50);
-  lifering::balancer balancer(cluster, {.max_width = 2, .min_load = min_load});
+  lifering::balancer_options balancing;
+  balancing.max_width = number_variable("MAX_WIDTH", 1);
+  balancing.min_load = number_variable("MIN_LOAD", 50);
+  balancing.interval = std::chrono::milliseconds(number_variable("INTERVAL_MS", 5000));
+  lifering::balancer balancer(cluster, balancing);
 
-  const std::string here = cluster.self().service;
-  const auto serve_tenant = [&](web::request& request) -> web::awaitable<web::response> {
-    const std::string& tenant = request.values[0];
-    const bool was_redirected = request.target().ends_with("?redirected=1");
-    const std::string target = was_redirected ? here : target_of(cluster, tenant);
-    if (target.empty()) throw std::runtime_error("no member is available to serve tenants");
-    if (target != here) {
-      web::response redirect(web::status::temporary_redirect, 11);
-      redirect.set("Location", "http://" + target + "/tenants/" + tenant + "?redirected=1");
-      co_return redirect;
-    }
-    balancer.count(tenant);  // Records one request, with the default cost of 1.
-    co_return web::text_response(tenant + " is served by " + cluster.name());
-  };
-  const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});
+  httplib::Server server;
+  server.Get("/", [&](const httplib::Request& request, httplib::Response& response) {
+    balancer.count(request.get_header_value("X-Tenant"));  // One request, with a cost of 1.
+    response.set_content("served by " + cluster.name() + '\n', "text/plain");
+  });
+  local_server local(server);
 
-  if (const auto serving = cluster.serve_when_joined(); !serving)
-    std::cerr << "Not serving: " << serving.message() << '\n';
-  return exit_code(cluster.wait_for_termination());
+  lifering::http_options routing = local.router_options();
+  routing.shutdown_delay = std::chrono::seconds(1);  // Enough for a proxy that follows the ring.
+  // The router sends all requests of a key to one member. If members may share a tenant, a proxy
+  // must choose among them, and each member serves whatever it receives; see guide/proxies.md.
+  if (balancing.max_width == 1)
+    routing.key = [](const lifering::http_request& request) { return request.header("X-Tenant"); };
+  lifering::http_router router(cluster, routing);
+
+  const auto outcome = router.serve();
+  local.stop();
+  cluster.stop();  // Delivers the last events and log lines.
+  return exit_code(outcome);
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';
   return 2;

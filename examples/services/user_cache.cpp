@@ -1,20 +1,27 @@
 // Serves user profiles from a cache that all members share. guide/cache.md explains it.
+#include <httplib.h>
+
 #include <chrono>
 #include <csignal>
 #include <iostream>
 #include <lifering/cache.hpp>
+#include <lifering/http.hpp>
 #include <string>
 
 #include "environment.hpp"
-#include "http_server.hpp"
-// This header comes after Boost.Asio, so that it uses Boost's Asio and not the standalone one.
-#include <lifering/asio.hpp>
-#include <lifering/cache/asio.hpp>
+#include "local_server.hpp"
 
 using namespace std::chrono_literals;
 
+void reply(httplib::Response& response, int status, const std::string& text) {
+  response.status = status;
+  response.set_content(text + '\n', "text/plain");
+}
+
 int main() try {
-  static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
+  const lifering::options options = lifering::options_from_environment(default_addresses());
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster(options);
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
@@ -27,26 +34,30 @@ int main() try {
   lifering::cache_node caches(cluster);  // Provides the memory and port for all caches.
   lifering::cache users(caches, "users", query_user, {.expiry = 1h});
 
-  const auto get_user = [&](web::request& request) -> web::awaitable<web::response> {
-    const auto user = co_await lifering::async_get(users, request.values[0], web::use_awaitable);
-    if (user.error() == lifering::errc::not_found)
-      co_return web::text_response("no such user", web::status::not_found);
-    co_return web::text_response(user.or_throw());
+  const auto get_user = [&](const httplib::Request& request, httplib::Response& response) {
+    const auto user = users.get(request.matches.str(1));
+    if (user.error() == lifering::errc::not_found) return reply(response, 404, "no such user");
+    if (!user) return reply(response, 503, user.message());
+    reply(response, 200, *user);
   };
   // Call remove() after the row has changed.
-  const auto remove_user = [&](web::request& request) -> web::awaitable<web::response> {
-    const auto removed =
-        co_await lifering::async_remove(users, request.values[0], web::use_awaitable);
-    removed.or_throw();
-    co_return web::text_response("removed from the cache");
+  const auto remove_user = [&](const httplib::Request& request, httplib::Response& response) {
+    const auto removed = users.remove(request.matches.str(1));
+    if (!removed) return reply(response, 503, removed.message());
+    reply(response, 200, "removed from the cache");
   };
-  const web::server http(cluster.self().service,
-                         {{web::verb::get, "/users/{name}", get_user},
-                          {web::verb::delete_, "/users/{name}", remove_user}});
+  httplib::Server server;
+  const char* const path = R"(/users/(\w{1,64}))";
+  server.Get(path, get_user).Delete(path, remove_user);
+  local_server local(server);
 
-  if (const auto serving = cluster.serve_when_joined(); !serving)
-    std::cerr << "Not serving: " << serving.message() << '\n';
-  return exit_code(cluster.wait_for_termination());
+  // Any member can read any entry, so the router needs no key. It only queues requests for the
+  // server's workers, and lets them complete during a shutdown.
+  lifering::http_router router(cluster, local.router_options());
+  const auto outcome = router.serve();
+  local.stop();
+  cluster.stop();  // Delivers the last events and log lines.
+  return exit_code(outcome);
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';
   return 2;

@@ -50,12 +50,12 @@ function(follow_page page program)
   endif()
 endfunction()
 follow_page(cache user_cache)
-follow_page(balancer route_tenants pins)
+follow_page(balancer route_tenants)
 follow_page(grpc grpc_greeter grpc_greet)
 follow_page(shop shop)
 
 # Every example that runs a server shuts down gracefully on SIGTERM.
-foreach(program IN ITEMS greeter grpc_greeter pins route_tenants shop tenant_router tenant_service user_cache)
+foreach(program IN ITEMS greeter grpc_greeter route_tenants shop tenant_service user_cache)
   if(TARGET ${program} AND TARGET lifering-agent)
     lifering_add_test(guide.graceful_shutdown_of_${program}
       COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/shutdown_test.py $<TARGET_FILE_DIR:${program}> ${program}

@@ -92,7 +92,7 @@ def carts_are_filled():
 
 
 def check_cache_page():
-    for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "cache_node_options::bind"), (8080, "options.service"):
+    for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "cache_node_options::bind"), (8080, "options::service"):
         with socket.create_server(("127.0.0.9", port)):
             code, text = shell("LIFERING_CONTROL= LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_JOIN=127.0.0.9 INSTANCE_IP=127.0.0.9 "
                                f"timeout {PATIENCE} build/user_cache 2>&1")

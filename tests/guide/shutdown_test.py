@@ -45,11 +45,8 @@ class Example:
 EXAMPLES = [
     Example("greeter", "3", cluster="tutorial", name="greeter-3", port=8003),
     Example("grpc_greeter", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="greeters", port=50051),
-    Example("pins"),
     Example("route_tenants"),
     Example("shop", schema="schema.sql"),
-    Example("tenant_router", "instance example 127.0.0.1:7946 127.0.0.1:8080"),
-    Example("tenant_router", "router example 127.0.0.1:7946 127.0.0.1:8080"),
     Example("tenant_service", "example 127.0.0.1:7946 127.0.0.1:8080 $DATABASE", schema="tenant_service/schema.sql"),
     Example("user_cache"),
 ]
@@ -69,7 +66,7 @@ def is_listening(port):
 
 def start_example(cleanup, bin_directory, example, database):
     environment = CLEAN_ENVIRONMENT | {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_JOIN": PEER_ADDRESS,
-                                       "INSTANCE_IP": "127.0.0.1", "ROLE": "history", "DATABASE": database}
+                                       "INSTANCE_IP": "127.0.0.1", "DATABASE": database}
     arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
     directory = cleanup.enter_context(tempfile.TemporaryDirectory())
     return start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)
@@ -133,24 +130,22 @@ def shut_down(bin_directory, example, database, signal_number):
 def main():
     bin_directory, program = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2]
     check_that_all_servers_are_listed()
-    examples = [example for example in EXAMPLES if example.program == program]
-    assert examples, f"{program} is not in EXAMPLES"
+    example = {example.program: example for example in EXAMPLES}[program]
 
     with contextlib.ExitStack() as cleanup:
         database = ""
-        if examples[0].schema:
+        if example.schema:
             postgres = Postgres(cleanup)
-            postgres.query((ROOT / "examples/services" / examples[0].schema).read_text())
+            postgres.query((ROOT / "examples/services" / example.schema).read_text())
             database = postgres.address
         namespaces.isolate(needs_root=False)
 
-        for example in examples:
-            outcome = shut_down(bin_directory, example, database, signal.SIGTERM)
-            assert outcome == GRACEFUL, f"{program} {example.arguments} did not shut down gracefully: {outcome}"
-            check_signal_during_start(bin_directory, example, database)
-            check_signal_during_name_conflict(bin_directory, example, database)
+        outcome = shut_down(bin_directory, example, database, signal.SIGTERM)
+        assert outcome == GRACEFUL, f"{program} did not shut down gracefully: {outcome}"
+        check_signal_during_start(bin_directory, example, database)
+        check_signal_during_name_conflict(bin_directory, example, database)
 
-        outcome = shut_down(bin_directory, examples[0], database, signal.SIGKILL)
+        outcome = shut_down(bin_directory, example, database, signal.SIGKILL)
         assert outcome == {"exit status": -signal.SIGKILL, "peer reports": "failed"}, f"the control did not detect a crash: {outcome}"
 
 

@@ -1,14 +1,16 @@
-"""`lifering balancer` and `lifering status` on balanced backends: balancer_command_test.py TENANT_ROUTER LIFERING EXAMPLES"""
+"""`lifering balancer` and `lifering status` on balanced backends: balancer_command_test.py ROUTE_TENANTS LIFERING EXAMPLES"""
 import contextlib
 import http.client
+import os
 import pathlib
 import subprocess
 import sys
+import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 from servers import HOST, eventually
 
-TENANT_ROUTER, LIFERING, EXAMPLES = sys.argv[1:]
+ROUTE_TENANTS, LIFERING, EXAMPLES = sys.argv[1:]
 sys.path.insert(0, EXAMPLES)
 from ring_client import RingClient
 
@@ -22,13 +24,11 @@ def status():
 
 
 def start(number):
-    """Only the first backend has a control address."""
-    backend = stack.enter_context(subprocess.Popen(
-        [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8000 + number}", f"{HOST}:7000",
-         "--interval", "500", "--min-load", "1", "--width", "1", *["--control", f"{HOST}:7100"] * (number == 0)],
-        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
+    backend = stack.enter_context(subprocess.Popen([ROUTE_TENANTS], cwd=directory, stderr=subprocess.DEVNULL, env=os.environ | {
+        "INSTANCE_IP": HOST, "LIFERING_NAME": f"n{number}", "LIFERING_CLUSTER": "shop", "LIFERING_BIND": f"{HOST}:{7000 + number}",
+        "LIFERING_JOIN": f"{HOST}:7000", "LIFERING_SERVICE": f"{HOST}:{8000 + number}", "LIFERING_CONTROL": f"{HOST}:{7100 + number}",
+        "MIN_LOAD": "1", "INTERVAL_MS": "500"}))
     stack.callback(backend.kill)
-    assert backend.stdout.readline() == b"ready\n"
 
 
 def serve_without(blocked):
@@ -41,10 +41,11 @@ def serve_without(blocked):
 
 
 with contextlib.ExitStack() as stack:
+    directory = stack.enter_context(tempfile.TemporaryDirectory())
     start(0)
     start(1)
-    assert lifering("balancer", "stop").returncode == 2
     eventually(lambda: "Paused load balancing on all 2 members" in lifering("balancer", "pause").stdout, status)
+    assert lifering("balancer", "stop").returncode == 2
     start(2)
     eventually(lambda: 'The balancer of "n0", "n1" and "n2" is paused' in lifering("status").stdout, status)
     eventually(lambda: "Resumed load balancing on all 3 members" in lifering("balancer", "resume").stdout, status)

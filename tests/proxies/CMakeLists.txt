@@ -10,8 +10,8 @@ set(how LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION
 foreach(proxy haproxy nginx)
   lifering_add_test(proxies.${proxy}.following
     COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/following_test.py ${proxy} $<TARGET_FILE:lifering-agent> ${how})
-  if(TARGET tenant_router)
+  if(TARGET route_tenants)
     lifering_add_test(proxies.${proxy}.load
-      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/load_test.py ${proxy} $<TARGET_FILE:tenant_router> ${how})
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/load_test.py ${proxy} $<TARGET_FILE:route_tenants> ${how})
   endif()
 endforeach()

@@ -1,6 +1,7 @@
-"""Very unequal tenants, sent by wrk through a proxy to five balanced instances: load_test.py haproxy|nginx TENANT_ROUTER"""
+"""Very unequal tenants, sent by wrk through a proxy to five balanced instances: load_test.py haproxy|nginx ROUTE_TENANTS"""
 import collections
 import contextlib
+import os
 import re
 import signal
 import subprocess
@@ -9,7 +10,7 @@ import time
 
 from proxies import HOST, PATIENCE, PROXIES, Processes, fetch, eventually, skip_without
 
-Proxy, TENANT_ROUTER = PROXIES[sys.argv[1]], sys.argv[2]
+Proxy, ROUTE_TENANTS = PROXIES[sys.argv[1]], sys.argv[2]
 skip_without(*Proxy.needs, "wrk")
 NUMBERS = range(5)
 
@@ -23,19 +24,21 @@ function request()
   while sums[rank] < draw do rank = rank + 1 end
   return wrk.format("GET", "/", {["X-Tenant"] = "tenant-" .. rank})
 end
-function response(status, headers)
-  io.write("from ", headers["X-Instance"] or headers["x-instance"] or status, "\\n")
+function response(status, headers, body)
+  io.write("from ", body:match("served by (%w+)") or status, "\\n")
   io.flush()
 end
 """
 
 
 def start_instance(number):
-    instance = processes.start(
-        [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8080 + number}", f"{HOST}:7000",
-         f"{HOST}:7001", "--control", f"{HOST}:{7100 + number}", "--min-load", "10", "--interval", "1500"],
-        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-    assert instance.stdout.readline() == b"ready\n", f"n{number} did not start"
+    """With a MAX_WIDTH above 1, an instance forwards nothing, so only the proxy's routing can balance the load."""
+    control = f"{HOST}:{7100 + number}"
+    instance = processes.start([ROUTE_TENANTS], stderr=subprocess.DEVNULL, env=os.environ | {
+        "INSTANCE_IP": HOST, "LIFERING_NAME": f"n{number}", "LIFERING_CLUSTER": "shop", "LIFERING_BIND": f"{HOST}:{7000 + number}",
+        "LIFERING_JOIN": f"{HOST}:7000,{HOST}:7001", "LIFERING_SERVICE": f"{HOST}:{8080 + number}", "LIFERING_CONTROL": control,
+        "MAX_WIDTH": "8", "MIN_LOAD": "10", "INTERVAL_MS": "1500"})
+    eventually(lambda: fetch(control, "/ready")[0] == 200, lambda: f"n{number} did not start")
     return instance
 
 

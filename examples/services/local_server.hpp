@@ -1,0 +1,43 @@
+// Runs a cpp-httplib server behind lifering's HTTP router, in the way that the tutorial shows.
+#pragma once
+
+#include <httplib.h>
+
+#include <lifering/http.hpp>
+#include <stdexcept>
+#include <string>
+#include <thread>
+
+// Serves on a free loopback port in the background, until stop() or its destruction.
+class local_server {
+ public:
+  explicit local_server(httplib::Server& server)
+      : server_(server), port_(server.bind_to_any_port("127.0.0.1")) {
+    if (port_ < 0) throw std::runtime_error("failed to open a port for the HTTP server");
+    // Older versions of cpp-httplib would parse the rest of a rejected request as another request.
+    server.set_keep_alive_max_count(1);
+    thread_ = std::thread([&server] { server.listen_after_bind(); });
+    while (!server.is_running())  // Until then, server.stop() would have no effect.
+      std::this_thread::yield();
+  }
+
+  ~local_server() { stop(); }
+
+  // The options of a router in front of this server, without a key function.
+  lifering::http_options router_options() const {
+    return {.server = "127.0.0.1:" + std::to_string(port_),
+            .workers = CPPHTTPLIB_THREAD_POOL_COUNT};
+  }
+
+  // Waits for the running handlers.
+  void stop() {
+    if (!thread_.joinable()) return;
+    server_.stop();
+    thread_.join();
+  }
+
+ private:
+  httplib::Server& server_;
+  int port_;
+  std::thread thread_;
+};
