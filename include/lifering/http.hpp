@@ -141,7 +141,7 @@ struct LIFERING_API http_options {
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
   /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
   /// until it can replace one that has gone 2 s without completing a request. An idle connection
-  /// takes about 8 KiB, and is closed after 75 s. A busy one takes up to 400 KiB plus three times
+  /// takes about 4 KiB, and is closed after 75 s. A busy one takes up to 400 KiB plus three times
   /// `max_buffered_body`.
   ///
   /// Clients' requests may occupy three quarters of the connections. Those for one member may

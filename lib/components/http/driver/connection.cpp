@@ -90,6 +90,8 @@ void connection::on_read(std::error_code error, std::size_t size) {
 
 bool connection::is_abandoned(std::chrono::milliseconds grace) {
   if (error_) return true;
+  // A read that began just now would have found the close. This saves most requests a system call.
+  if (is_reading_ && now() < last_activity_ + 10ms) return false;
   tcp_info info{};
   socklen_t size = sizeof info;
   if (::getsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0)

@@ -26,7 +26,7 @@ struct router_context {
   const std::string secret;
   http_detail::admission admission;
 
-  asio::io_context io{1};
+  asio::io_context io{ASIO_CONCURRENCY_HINT_UNSAFE_IO};  ///< Other threads may only post to it.
   wakeup maintainer{io};  ///< Wakes router_driver::maintain().
   local_server server{io, options, admission.max_connections() / 4, maintainer};
   peer_table peers{io, options, admission.max_connections() / 4, maintainer};
