@@ -17,7 +17,8 @@
 // A handler can have its request routed again: it responds with status 421, and puts the request's
 // key into the header `Lifering-Key`. Do that if the key has moved, or if only the handler can find
 // the key and this member doesn't own it. The handler must not have changed anything. After eight
-// such responses, which take about 3 s, the request fails.
+// such responses, which take about 3 s, the request fails. Prefer a key that the router can find,
+// because it can't limit a tenant's share of the workers before it knows the key.
 //
 // GET, HEAD and OPTIONS are *reads*, and all other requests are *writes*. A *stream* is a
 // WebSocket, or the server-sent events of a GET.
@@ -30,11 +31,12 @@
 //     server's own errors are never retried.
 //   - A request that has not been sent yet follows its key. It waits up to 15 s for an owner that
 //     this member can reach. It is dropped if its client disconnects meanwhile.
-//   - If no handler has executed a request, the router's error has status 503 and the header
-//     `Lifering-Not-Executed`. Otherwise it has status 502 or 504.
+//   - If a valid request fails before any handler has executed it, the router's error has status
+//     503 and the header `Lifering-Not-Executed`. Otherwise it has status 502 or 504.
 //   - A truncated response never looks complete, if your server sends a length or chunks.
 //   - A stream is cut off when its key moves, so that the client reconnects. If only the handler
-//     knows that key, it must set `Lifering-Key` in its response. Other responses complete.
+//     knows that key, it must set `Lifering-Key` in its response. A move cuts off no other
+//     response.
 //   - A malformed request gets a 4xx response, and reaches no handler. So does a request line above
 //     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. An error beyond
 //     `max_buffered_body` is found later, and looks to the handler like a client that disconnects.
@@ -97,7 +99,8 @@ struct LIFERING_API http_options {
   std::string server{};
 
   /// How many requests your server handles concurrently: the size of its thread pool, or
-  /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
+  /// `event_loop`. A request occupies a worker until its response ends, and so does a stream. If
+  /// its client disconnects, it does so until your handler notices, which can take two heartbeats.
   ///
   /// The router sends the server at most this many requests at a time. One key gets at most half of
   /// the workers, but at least one; requests with an empty key have no such limit. Further requests
@@ -116,7 +119,8 @@ struct LIFERING_API http_options {
 
   /// How long your server may take to respond, 100 ms to 1 day. The same limit applies separately
   /// to the wait for a worker, to the arrival of a request's head, and to each pause in a body or
-  /// a stream. So send heartbeats on a quiet stream.
+  /// a stream. So send heartbeats on a quiet stream. A member that forwards a request waits for
+  /// twice its own limit.
   std::chrono::milliseconds response_timeout{30000};
 
   /// Your server is *hung* if it refuses connections, or has responded to nothing for this time,
@@ -125,8 +129,9 @@ struct LIFERING_API http_options {
   /// for which any status suffices.
   ///
   /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
-  /// of several keys occupy all workers for this long, the member drains briefly. That fails no
-  /// request. To avoid it, set this time above the duration of your slowest request.
+  /// occupy all other workers for this long, the member drains briefly. One key can't cause that on
+  /// its own, unless there is only one worker. The drain fails no request, but moves the streams.
+  /// To avoid it, set this time above the duration of your slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
@@ -136,6 +141,8 @@ struct LIFERING_API http_options {
 
   /// The router reads this many bytes of a body before it routes the request, 0 to 1 GiB. A larger
   /// body is passed on as it arrives, so its request can't be sent again, even after status 421.
+  /// Once it has been forwarded, it no longer follows its key. Its client's disconnect may also be
+  /// noticed only after the body has been read.
   std::size_t max_buffered_body = std::size_t{64} << 10;
 
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
@@ -161,8 +168,9 @@ class LIFERING_API http_router {
   /// outlive the router.
   ///
   /// The service address in the cluster's options must be `IP:PORT`. Behind NAT, specify
-  /// "0.0.0.0:PORT" or "[::]:PORT": peers then connect to the member's advertised IP address. If
-  /// they must use another port, publish that address with cluster::update().
+  /// "[::]:PORT", or "0.0.0.0:PORT" if gossip uses IPv4: peers then connect to the member's
+  /// advertised IP address. If they must use another port, publish that address with
+  /// cluster::update().
   ///
   /// Throws std::system_error with not_started, invalid_option, invalid_address or address_in_use,
   /// or with an error of cluster::update().
@@ -179,12 +187,14 @@ class LIFERING_API http_router {
   /// monitor::set_health(). The steps are:
   ///   1. The member takes its keys once your server has responded and `is_healthy` has passed.
   ///   2. The member is unhealthy while your server is hung, or while `is_healthy` fails.
-  ///   3. When a leave begins, the router continues for `shutdown_delay`.
+  ///   3. When a leave begins, the router forwards to the remaining owners for `shutdown_delay`.
   ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
-  ///      `response_timeout` for the remaining responses. Keep your server running until then.
+  ///      `response_timeout` for the remaining responses, and then cuts them off too. Keep your
+  ///      server running until then.
   ///
-  /// `is_healthy` is optional. It runs every second on the calling thread, and may block. It fails
-  /// if it returns false, throws, or takes longer than `hang_timeout`.
+  /// `is_healthy` is optional. It runs every second on the calling thread, and may block, but
+  /// serve() can't return meanwhile. It fails if it returns false, throws, or takes longer than
+  /// `hang_timeout`.
   result<> serve(const std::function<bool()>& is_healthy = {});
 
  private:

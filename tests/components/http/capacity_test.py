@@ -28,6 +28,30 @@ class Workers(Cluster):
         self.released.set()
         eventually(lambda: self.call("GET /") == (200, "m2"))
 
+    def test_a_closed_stream_keeps_its_worker_until_the_handler_notices(self):
+        def stream(request):
+            request.send("HTTP/1.1 200 OK|Content-Type: text/event-stream|Transfer-Encoding: chunked||1|a|", then_close=True)
+            closed.append(request.rfile.read())
+            time.sleep(2)
+            heartbeats.append(time.monotonic())
+            request.send("1|b|")  # It succeeds, so only the next one could fail.
+            self.released.wait()
+
+        self.start(WORKERS=2)
+        self.script, closed, heartbeats = stream, [], []
+        with self.begin("GET /") as client:
+            client.read_until("1|a|")
+        eventually(lambda: closed)
+        self.script = self.hold
+        self.assertEqual(self.call("GET /"), (200, "m2"))
+        self.assertGreater(time.monotonic() - heartbeats[0], 2)
+
+    def test_a_deadlocked_key_never_gets_further_workers(self):
+        self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=200)
+        self.script = self.hold
+        eventually(lambda: self.call("GET /held", key="k")[0] == 504)
+        self.assertEqual({self.call("GET /held", key="k")[0] for _ in range(15)}, {503})
+
     def test_a_burst_succeeds_although_it_exceeds_the_workers_and_the_backlog_of_cpp_httplib(self):
         self.start(SERVER="blocking", WORKERS=32)
         clients = [self.begin(f"{method} /count?ms=20&id={i}", key=i, at=member.address)
@@ -47,6 +71,13 @@ class Connections(Cluster):
         self.rejected([self.begin("GET /held", key=key) for key in self.keys_of(second, 21)[1:]], 12)
         self.assertEqual(self.call("GET /", key=third.key), (200, "m3"))
         self.assertEqual(self.call("GET /", key=first.key, at=third.address), (200, "m1"))
+
+    def test_a_full_member_names_its_limit_and_still_serves_health_checks(self):
+        only, = self.start(1, MAX_CONNECTIONS=64)
+        self.script = self.hold
+        self.rejected([self.begin("GET /held", key=i) for i in range(26)], 2)
+        self.assertEqual(self.call("GET /ready", key=""), (200, "m1"))
+        eventually(lambda: "limit of 64 connections. To allow more, increase http_options::max_connections" in only.log())
 
     def test_clients_that_have_gone_free_their_places(self):
         first, _ = self.start(MAX_CONNECTIONS=64)
@@ -107,6 +138,8 @@ class Connections(Cluster):
         silent, dripping, buffered, streamed = map(self.connect, ("", "GET /", upload + "x", upload + "x" * 70000))
         eventually(lambda: dripping.has_input() or dripping.sendall(b"x"))
         self.assertEqual([each.response()[0] for each in (silent, dripping, buffered)], [0, 408, 408])
+        with self.assertRaises(ConnectionError), self.connect() as blank:
+            eventually(lambda: blank.sendall(b"\r\n"))
         self.assertEqual(streamed.response(), (400, "the request's body is invalid or incomplete\n"))
 
     def test_idle_connections_take_little_memory_and_leave_the_server_descriptors_for_select(self):

@@ -67,6 +67,19 @@ class Owners(Cluster):
         self.released.set()
         self.assertEqual((running.response(), len(self.seen)), ((200, "m2"), 3))
 
+    def test_a_waiting_request_that_gets_a_worker_just_after_its_key_has_moved_follows_the_key(self):
+        _, second = self.start(WORKERS=2, SHUTDOWN_DELAY_MS=None)
+        self.script = self.hold
+        self.begin("GET /held")
+        eventually(lambda: self.seen)
+        waiting = self.begin("POST /", at=second.address)
+        time.sleep(0.1)
+        second.process.terminate()
+        while "m2" in second.query(f"/owner?key={second.key}"):
+            pass
+        self.released.set()
+        self.assertEqual(waiting.response(), (200, "m1"))
+
 
 class Clients(Cluster):
     def test_a_waiting_request_is_dropped_when_its_client_closes_or_resets_the_connection(self):
@@ -93,6 +106,15 @@ class Clients(Cluster):
         eventually(lambda: only.failed_calls() or self.seen)
         self.assertEqual(self.seen, [])
 
+    def test_a_canceled_read_is_not_sent_again(self):
+        only, = self.start(1)
+        self.script = lambda request: request.rfile.read() if request.path == "/canceled" else request.respond()
+        self.call("GET /", key="k")  # The next read reuses this connection, which the server then closes.
+        with self.begin("GET /canceled", key="k"):
+            eventually(lambda: len(self.seen) == 2)
+        eventually(only.failed_calls)
+        self.assertEqual(len(self.seen), 2)
+
     def test_a_client_that_closes_only_its_sending_side_gets_the_response(self):
         self.start()
         self.script = self.hold
@@ -118,7 +140,7 @@ class Addresses(Cluster):
         self.expect_fault("the address leads to another member")
 
     def test_a_closed_port_is_reported_even_if_the_clients_give_up_early(self):
-        first, = self.start(1)
+        self.start(1)
         self.start(1, PUBLISHED=f"{HOST}:1")
         self.begin("POST /").close()
         self.expect_fault("Connection refused")
@@ -131,6 +153,17 @@ class Addresses(Cluster):
         self.expect_fault("another server responded with status 200")
         second.query("/drain", "POST")
         self.assertEqual(([each.response() for each in waiting], len(self.seen)), ([(200, "m1")] * 2, 3))
+
+    def test_a_sidecar_that_rejects_one_request_does_not_delay_the_others(self):
+        def sidecar(request):
+            self.seen.append(request.head)
+            request.respond(*((431,) if request.path == "/large" else (200, "Lifering-Outcome: responded|")))
+
+        self.start(1)
+        self.start(1, PUBLISHED=self.server("sidecar", sidecar).address)
+        self.assertEqual(self.call("GET /large")[0], 502)
+        self.expect_fault("responded with status 431")
+        self.assertEqual((self.call("GET /small")[0], self.paths()), (200, ["/large", "/small"]))
 
     def test_a_read_is_sent_again_when_the_owners_sidecar_has_recovered(self):
         def sidecar(request):

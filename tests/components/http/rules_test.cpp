@@ -42,7 +42,7 @@ TEST_CASE("a request is retried only while that is safe, and its status says whe
     INFO("row " << &each - rows);
     retry_rule rule(each.is_read);
     for (const outcome& result : each.attempts)
-      CHECK(rule.on_failure(result, {}).has_value() == (&result != &each.attempts.back()));
+      CHECK(rule.on_failure(result).has_value() == (&result != &each.attempts.back()));
     CHECK(rule.status() == each.status);
   }
 }
@@ -51,14 +51,14 @@ TEST_CASE(
     "the retries outlast a failure detection and a disagreement between rings, and then end") {
   const auto total_time = [](outcome result) {
     retry_rule rule(false);
-    base::time_point now{};
-    while (const auto pause = rule.on_failure(result, now))
-      now += *pause;
-    return std::chrono::round<std::chrono::seconds>(now.time_since_epoch());
+    base::duration total{};
+    while (const auto pause = rule.on_failure(result))
+      total += *pause;
+    return std::chrono::round<std::chrono::seconds>(total);
   };
   CHECK(total_time(outcome::not_delivered) == 15s);
   CHECK(total_time(outcome::declined) == 3s);
-  CHECK(retry_rule(false).on_failure(outcome::declined, {}) == 0s);
+  CHECK(retry_rule(false).on_failure(outcome::declined) == 0s);
 }
 
 TEST_CASE("requests that pile up for a key or a member leave room for the others") {

@@ -148,11 +148,13 @@ void connection::set_reset_on_close(bool resets) {
   ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_LINGER, &option, sizeof option);
 }
 
-void connection::set_host_timeout(std::chrono::seconds timeout) {
-  // Keepalive probes give the other host something to acknowledge while we wait for a response.
-  set_option(SOL_SOCKET, SO_KEEPALIVE, timeout > 0s ? 1 : 0);
+void connection::enable_keepalive() {
+  set_option(SOL_SOCKET, SO_KEEPALIVE, 1);
   set_option(IPPROTO_TCP, TCP_KEEPIDLE, 2);
   set_option(IPPROTO_TCP, TCP_KEEPINTVL, 1);
+}
+
+void connection::set_host_timeout(std::chrono::seconds timeout) {
   set_option(IPPROTO_TCP, TCP_USER_TIMEOUT, static_cast<int>(timeout / 1ms));
 }
 
@@ -179,16 +181,17 @@ void connection::wake_user() {
 }
 
 void connection_pool::put(connection::handle idle, base::time_point expiry) {
-  if (!idle->is_reusable() || now() >= expiry) return;
+  if (!idle->is_reusable()) return;
   idle->set_user(nullptr);
   entries_.push_back({std::move(idle), expiry});
+  if (retire_if_expired(entries_.back())) entries_.pop_back();
 }
 
 connection::handle connection_pool::take(wakeup& user) {
   while (!entries_.empty()) {
     entry last = std::move(entries_.back());
     entries_.pop_back();
-    if (!last.idle->is_reusable() || now() >= last.expiry) continue;
+    if (!last.idle->is_reusable() || retire_if_expired(last)) continue;
     last.idle->set_user(&user);
     return std::move(last.idle);
   }
@@ -196,8 +199,15 @@ connection::handle connection_pool::take(wakeup& user) {
 }
 
 void connection_pool::trim(std::size_t limit) {
-  while (!entries_.empty() && (entries_.size() > limit || now() >= entries_.front().expiry))
+  while (!entries_.empty() && (retire_if_expired(entries_.front()) || entries_.size() > limit))
     entries_.pop_front();
+}
+
+/// Some servers log every reset. Expiries are too rare to use up the ports, so they close normally.
+bool connection_pool::retire_if_expired(entry& pooled) {
+  if (now() < pooled.expiry) return false;
+  pooled.idle->set_reset_on_close(false);
+  return true;
 }
 
 }  // namespace lifering::http_detail

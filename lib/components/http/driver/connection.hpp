@@ -108,6 +108,9 @@ class connection {
 
   void set_reset_on_close(bool resets);
 
+  /// Gives the other host something to acknowledge while the connection is quiet.
+  void enable_keepalive();
+
   /// Breaks the connection if the other host acknowledges nothing for this time, or, with 0, for
   /// the system's default time. That also happens if the other process reads nothing for that long.
   void set_host_timeout(std::chrono::seconds timeout);
@@ -159,6 +162,9 @@ class connection_pool {
     connection::handle idle;
     base::time_point expiry;
   };
+
+  static bool retire_if_expired(entry& pooled);
+
   std::deque<entry> entries_;
 };
 

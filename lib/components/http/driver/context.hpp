@@ -21,13 +21,20 @@ enum class log_topic { connections, requests, key_function, exception, count_ };
 struct router_context {
   void warn(log_topic topic, auto make_line) { log(topic, log_level::warning, now(), make_line); }
 
+  std::string describe_connection_limit() const {
+    const std::size_t limit = admission.max_connections();
+    return "the limit of " + std::to_string(limit) + " connections. To allow more, increase " +
+           (limit < options.max_connections ? "the limit of file descriptors (ulimit -n)."
+                                            : "http_options::max_connections.");
+  }
+
   cluster& member;
   const http_options options;
   const std::string secret;
   http_detail::admission admission;
 
   asio::io_context io{ASIO_CONCURRENCY_HINT_UNSAFE_IO};  ///< Other threads may only post to it.
-  wakeup maintainer{io};  ///< Wakes router_driver::maintain().
+  wakeup maintainer{io};                                 ///< Wakes router_driver::maintain().
   local_server server{io, options, admission.max_connections() / 4, maintainer};
   peer_table peers{io, options, admission.max_connections() / 4, maintainer};
   std::size_t connections = 0;  ///< The number of open connections of clients and peers.

@@ -12,7 +12,8 @@ constexpr auto min_probe_interval = 100ms;
 /// Servers close an idle connection after 1 s or more.
 constexpr auto server_reuse_time = 500ms;
 
-/// After this many response timeouts, we assume that a server has forgotten an abandoned request.
+/// A server that is not really blocked may have forgotten an abandoned request. After this many
+/// response timeouts, we close our sending side, so that such a server closes the connection.
 constexpr int abandoned_timeouts = 10;
 
 /// As in the gRPC router.
@@ -121,20 +122,39 @@ void local_server::put_idle(connection::handle idle) {
   pool_.trim(max_idle_);
 }
 
-void local_server::abandon(connection::handle link, worker taken) {
-  if (!is_blocking() || abandoned_.size() >= max_idle_) return;
-  link->set_user(&maintainer_);
-  abandoned_.push_back({std::move(link), std::move(taken)});
+void local_server::abandon(upstream request, worker taken) {
+  if (!is_blocking() || request.is_malformed() || abandoned_.size() >= max_idle_) return;
+  request.link->set_user(&maintainer_);
+  if (request.has_head()) {
+    request.link->consume(request.link->input().size());  // Only new input counts as a write.
+    request.link->end_output();
+  }
+  const base::time_point quiet_since = request.link->last_activity();
+  abandoned_.push_back({std::move(request), std::move(taken), quiet_since});
+}
+
+void local_server::watch(abandoned_request& abandoned) {
+  connection& link = *abandoned.request.link;
+  if (abandoned.free_at != base::never) return;
+  const base::duration pause = now() - abandoned.quiet_since;
+  if (pause >= abandoned_timeouts * options_.response_timeout) link.end_output();
+  if (link.input().empty() && !link.has_input_ended()) return;
+  if (!link.input().empty()) on_response();
+  // A handler that has continued its response learns of our reset only when it writes once more.
+  const bool continues = abandoned.request.has_head() && !link.has_input_ended();
+  abandoned.free_at =
+      now() + std::min<base::duration>(pause, continues ? options_.response_timeout : 0s);
+  link.abort();
 }
 
 void local_server::maintain(std::size_t transferring) {
   pool_.trim(max_idle_);
-  abandoned_.remove_if([this](const abandoned_request& each) {
-    const bool has_responded = !each.link->input().empty();
-    if (has_responded) on_response();
-    return has_responded || each.link->has_input_ended() ||
-           now() >= each.link->last_activity() + abandoned_timeouts * options_.response_timeout;
-  });
+  for (abandoned_request& each : abandoned_) {
+    watch(each);
+    const bool is_recent = now() < each.request.link->last_activity() + options_.response_timeout;
+    if (each.request.has_head() && is_recent) ++transferring;
+  }
+  abandoned_.remove_if([](const abandoned_request& each) { return now() >= each.free_at; });
 
   detector_.advance(now(), transferring >= options_.workers);
   if (auto probe = prober_.poll(); probe && probe->response) {
@@ -165,8 +185,12 @@ peer_router::peer_router(asio::io_context& io, wakeup& maintainer, std::string m
   }
 }
 
+std::string peer_router::describe(std::string_view cause) const {
+  return base::quoted(address).append(": ").append(cause);
+}
+
 void peer_router::on_fault(std::string_view cause) {
-  fault_ = base::quoted(address).append(": ").append(cause);
+  fault_ = describe(cause);
   unreachable_since_ = std::min(unreachable_since_, now());
   pool_.trim(0);
 }
@@ -174,6 +198,7 @@ void peer_router::on_fault(std::string_view cause) {
 connection::handle peer_router::connect(wakeup& user) {
   if (connection::handle idle = pool_.take(user)) return idle;
   connection::handle opened = connection::open(io_, *endpoint_, user);
+  opened->enable_keepalive();
   opened->set_host_timeout(peer_host_timeout);
   return opened;
 }
@@ -187,11 +212,8 @@ void peer_router::maintain(std::size_t max_idle) {
   max_idle_ = max_idle;
   pool_.trim(max_idle_);
   if (const auto probe = prober_.poll()) {
-    // A mesh's authorization policy may deny the probe, and still allow the application's requests.
-    const bool is_denied =
-        probe->response && (probe->response->status == 401 || probe->response->status == 403);
     const std::string cause = probe->response ? wrong_recipient(*probe->response) : probe->failure;
-    if (cause.empty() || is_denied) {
+    if (cause.empty() || (probe->response && is_policy_rejection(*probe->response))) {
       fault_.clear();
       unreachable_since_ = base::never;
     } else {
@@ -208,6 +230,11 @@ std::string wrong_recipient(const message& response) {
   if (!reported)
     return "a proxy or another server responded with status " + std::to_string(response.status);
   return reported == outcome::wrong_recipient ? "the address leads to another member" : "";
+}
+
+bool is_policy_rejection(const message& response) {
+  constexpr int statuses[] = {400, 401, 403, 413, 414, 429, 431};
+  return std::ranges::count(statuses, response.status) > 0;
 }
 
 // peer_table

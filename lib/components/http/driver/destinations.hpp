@@ -99,17 +99,22 @@ class local_server {
   void put_idle(connection::handle idle);
 
   /// Takes over a request for whose response nobody waits any more. A blocking server still works
-  /// on it, so its worker stays taken. A key with impatient clients would otherwise get them all.
-  void abandon(connection::handle link, worker taken);
+  /// on it, so its worker stays taken until the handler notices. A key with impatient clients
+  /// or with a deadlock would otherwise get all workers.
+  void abandon(upstream request, worker taken);
 
   /// `transferring` is the number of requests whose body or response is on its way.
   void maintain(std::size_t transferring);
 
  private:
   struct abandoned_request {
-    connection::handle link;
+    upstream request;
     worker taken;
+    base::time_point quiet_since;
+    base::time_point free_at = base::never;
   };
+
+  void watch(abandoned_request& abandoned);
 
   asio::io_context& io_;
   const http_options& options_;
@@ -137,6 +142,7 @@ class peer_router {
   /// Empty unless the peer is unreachable.
   const std::string& fault() const noexcept { return fault_; }
   base::time_point unreachable_since() const noexcept { return unreachable_since_; }
+  std::string describe(std::string_view cause) const;
   void on_fault(std::string_view cause);
 
   /// Returns an idle connection, or opens one. Requires that there is no fault.
@@ -163,6 +169,9 @@ class peer_router {
 
 /// Why a response can't be from the intended router, or an empty string if it is.
 std::string wrong_recipient(const message& response);
+
+/// Whether a proxy's response says only that it rejects this one request, so that others may pass.
+bool is_policy_rejection(const message& response);
 
 /// The peers to which this router has recently forwarded requests.
 class peer_table {

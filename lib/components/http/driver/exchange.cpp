@@ -7,8 +7,8 @@ namespace lifering::http_detail {
 namespace {
 
 /// Some clients close their sending side right after a request, and still read the response. That
-/// looks like a disconnect, so such a request is delivered only if it is this fresh, and need not
-/// wait for a worker or an owner.
+/// looks like a disconnect, so such a request never waits and is never retried. But it is sent if
+/// it is this fresh, and its response is relayed until the client's connection has an error.
 constexpr auto half_close_grace = 500ms;
 
 /// A server drops a SYN while its backlog is full, and cpp-httplib's has only five places. The
@@ -47,28 +47,36 @@ exchange::exchange(router_context& router, connection& client, wakeup& changed,
       retries_(is_from_peer() ? request_.forwarded().may_resend
                               : request_.is_read() && is_buffered()) {}
 
-awaitable<bool> exchange::run() {
+awaitable<persistence> exchange::run() {
+  return request_.from() == sender::client ? serve_client() : serve_peer();
+}
+
+awaitable<persistence> exchange::serve_client() {
+  std::optional<http_error> error = find_key();
+  if (!error) error = co_await route();
+  if (error) co_return reject(*error);
+  const persistence next = co_await relay();
+  end_attempt();
+  co_return next;
+}
+
+awaitable<persistence> exchange::serve_peer() {
   if (request_.from() == sender::misdirected_peer)
     co_return report_to_peer({outcome::wrong_recipient, "the request is for another process"});
+  if (key_.empty()) co_return report_to_peer({outcome::not_delivered, "this was only a probe"});
 
-  if (is_from_peer()) {
-    if (key_.empty()) co_return report_to_peer({outcome::rejected, "the probe has arrived"});
-    choose_owner();
-    const attempt_result result = co_await deliver();
-    if (result.kind != outcome::responded) {
-      end_attempt();
-      co_return report_to_peer(result);
-    }
+  attempt_ = std::make_unique<attempt>();
+  attempt_->owner = router_.member.name();
+  const attempt_result result = co_await deliver();
+  persistence next{};
+  if (result.kind == outcome::responded) {
     attempt_->sent->response().headers.emplace_back(outcome_header, name_of(result.kind));
+    next = co_await relay();
   } else {
-    std::optional<http_error> error = find_key();
-    if (!error) error = co_await route();
-    if (error) co_return reject(*error);
+    next = report_to_peer(result);
   }
-
-  const bool keep_alive = co_await relay();
   end_attempt();
-  co_return keep_alive;
+  co_return next;
 }
 
 // Routing.
@@ -96,16 +104,17 @@ awaitable<std::optional<http_error>> exchange::route() {
 
     const bool is_body_spent = !is_buffered() && attempt_->sent;
     end_attempt();
-    const std::optional<base::duration> pause = retries_.on_failure(result.kind, now());
+    const std::optional<base::duration> pause = retries_.on_failure(result.kind);
     if (!pause) co_return give_up(result.cause);
     if (is_body_spent) {
       co_return give_up(result.cause + ", and a body above http_options::max_buffered_body (" +
                         base::to_text(options_.max_buffered_body) + " bytes) can't be sent again");
     }
-    for (const auto end = now() + *pause; now() < end;) {
-      if (client_.has_input_ended()) co_return give_up(client_has_gone);
+    for (const auto end = now() + *pause; now() < end && !client_.has_input_ended();)
       co_await changed_.wait_until(end);
-    }
+    // A handler that has only found the key has not made the request wait.
+    if (client_.has_input_ended() && (result.kind != outcome::declined || *pause > 0s))
+      co_return give_up(client_has_gone);
   }
 
   if (!key_.empty()) {
@@ -123,7 +132,7 @@ void exchange::choose_owner() {
   const cluster& self = router_.member;
   const ring_view ring = self.ring(options_.service);
   const ring_node* const node = ring.owner(key_);
-  if (key_.empty() || is_from_peer() || (node != nullptr && node->name == self.name())) {
+  if (key_.empty() || (node != nullptr && node->name == self.name())) {
     attempt_->owner = self.name();
   } else if (node != nullptr) {
     const member_list members = self.members();
@@ -149,8 +158,8 @@ void exchange::accept_key_from_handler(attempt_result& result) {
 
 http_error exchange::give_up(std::string cause) {
   const monitor member(router_.member);
-  if (const auto& peer = attempt_->peer; peer && !peer->fault().empty()) {
-    member.report_call(call_outcome::failed, peer->name, peer->fault());
+  if (!attempt_->peer_fault.empty()) {
+    member.report_call(call_outcome::failed, attempt_->owner, attempt_->peer_fault);
   } else {
     member.report_call(call_outcome::failed);
     if (!client_.has_input_ended()) {
@@ -166,11 +175,16 @@ http_error exchange::give_up(std::string cause) {
 // One attempt.
 
 awaitable<exchange::attempt_result> exchange::deliver() {
-  if (!router_.admission.has_room(attempt_->owner, key_, is_from_peer())) {
-    co_return attempt_result{outcome::rejected,
-                             "too many requests are waiting for this key or its owner"};
+  // Requests without a key, such as health checks, have a separate share.
+  const std::string destination = key_.empty() ? "" : attempt_->owner;
+  if (!router_.admission.has_room(destination, key_, is_from_peer())) {
+    router_.warn(log_topic::connections, [this] {
+      return "Rejected an HTTP request, because the key " + base::quoted(key_) +
+             " or its owner has used up its share of " + router_.describe_connection_limit();
+    });
+    co_return attempt_result{outcome::rejected, "the key or its owner has too many open requests"};
   }
-  attempt_->place.emplace(router_.admission, attempt_->owner, key_);
+  attempt_->place.emplace(router_.admission, destination, key_);
   if (attempt_->peer) co_return co_await call_peer();
   if (!attempt_->owner.empty()) co_return co_await call_server();
   // The ring of a member that has terminated no longer changes.
@@ -189,6 +203,8 @@ awaitable<exchange::attempt_result> exchange::call_server() {
     while (!attempt_->worker->has_worker() || server.state() != hang_detector::state::responsive) {
       if (auto reason = reason_to_leave_queue(deadline)) co_return *reason;
       co_await changed_.wait_until(deadline);
+      // The request may get a worker before it is woken for a move.
+      if (auto reason = reason_to_leave_queue(base::never)) co_return *reason;
     }
     if (may_reuse_server_connection()) link = server.take_idle(changed_);
     attempt_->reuses_connection = link != nullptr;
@@ -227,11 +243,14 @@ awaitable<exchange::attempt_result> exchange::call_server() {
 std::optional<exchange::attempt_result> exchange::reason_to_leave_queue(
     base::time_point deadline) const {
   if (client_.has_input_ended()) return attempt_result{outcome::rejected, client_has_gone};
-  // A peer can't send a large body again, so such a request stays here.
-  if ((is_buffered() || !is_from_peer()) && has_key_moved())
+  const bool is_responsive = router_.server.state() == hang_detector::state::responsive;
+  // A peer can't send a large body again, so such a request stays here if the server may only be
+  // busy.
+  const bool must_stay =
+      is_from_peer() && !is_buffered() && (is_responsive || router_.server.are_all_workers_busy());
+  if (!must_stay && has_key_moved())
     return attempt_result{outcome::not_delivered, "the key has moved"};
   if (now() < deadline) return std::nullopt;
-  const bool is_responsive = router_.server.state() == hang_detector::state::responsive;
   return attempt_result{outcome::rejected, is_responsive ? "timed out waiting for a worker"
                                                          : "the owner's server does not respond"};
 }
@@ -239,6 +258,7 @@ std::optional<exchange::attempt_result> exchange::reason_to_leave_queue(
 awaitable<exchange::attempt_result> exchange::call_peer() {
   peer_router& peer = *attempt_->peer;
   if (!peer.fault().empty()) {
+    attempt_->peer_fault = peer.fault();
     const bool is_final = now() - peer.unreachable_since() >= routing_timeout ||
                           router_.stage == router_stage::closing;
     co_return attempt_result{is_final ? outcome::rejected : outcome::not_delivered,
@@ -272,6 +292,10 @@ awaitable<exchange::attempt_result> exchange::call_peer() {
   header_list& headers = sent.response().headers;
   const outcome reported =
       outcome_named(take_header(headers, outcome_header)).value_or(outcome::interrupted);
+  if (!fault.empty() && is_policy_rejection(sent.response())) {
+    attempt_->peer_fault = peer.describe(fault);
+    co_return attempt_result{outcome::bad_response, fault};
+  }
   if (!fault.empty()) co_return blame_peer(reported, fault);
   co_return attempt_result{reported, take_header(headers, cause_header)};
 }
@@ -282,6 +306,7 @@ exchange::attempt_result exchange::blame_peer(outcome kind, std::string_view cau
   if (peer.fault().empty())  // If the peer has crashed, gossip now finds that out sooner.
     static_cast<void>(monitor(router_.member).suspect(peer.name));
   peer.on_fault(cause);
+  attempt_->peer_fault = peer.fault();
   router_.maintainer.notify();
   return {kind, "the owner is unreachable"};
 }
@@ -306,6 +331,7 @@ awaitable<exchange::attempt_result> exchange::await_response(base::duration time
       co_return attempt_result{
           outcome::timed_out, "the server has not responded within http_options::response_timeout"};
     }
+    pass_on_close();
     co_await changed_.wait_until(deadline);
   }
   if (sent.response().status == 101 && !request_.is_websocket())
@@ -323,16 +349,18 @@ bool exchange::should_resend_read() const {
 /// Passes on what has arrived of the request's body. Returns false if the body can't be completed.
 bool exchange::upload() {
   connection& link = *attempt_->sent->link;
-  if (request_.has_more_body() && !link.is_sending() && !link.error()) {
-    client_.consume(request_.feed(client_.input()));
-    link.send(request_.take_more_body());
-    if (request_.has_more_body()) return !request_.error() && !client_.has_input_ended();
-  }
-  // A peer or an event loop can drop the request of a client that has closed its connection. A
-  // blocking server can't, and we must see when its worker is free again.
+  if (!request_.has_more_body() || link.is_sending() || link.error()) return true;
+  client_.consume(request_.feed(client_.input()));
+  link.send(request_.take_more_body());
+  return !request_.has_more_body() || (!request_.error() && !client_.has_input_ended());
+}
+
+/// A peer or an event loop can drop the request of a client that has closed its connection. A
+/// blocking server can't, and we must see when its worker is free again.
+void exchange::pass_on_close() {
+  connection& link = *attempt_->sent->link;
   const bool can_cancel = attempt_->peer || !router_.server.is_blocking();
   if (can_cancel && client_.has_input_ended() && !link.is_sending()) link.end_output();
-  return true;
 }
 
 /// Releases the connection and the worker. The place stays taken until the next attempt.
@@ -344,29 +372,30 @@ void exchange::end_attempt() {
   const bool stays_open = sent->is_done() && response.keeps_alive && !request_.is_websocket();
   if (attempt_->peer) {
     if (stays_open && is_buffered()) attempt_->peer->put_idle(std::move(sent->link));
-  } else if (!sent->has_head()) {
-    router_.server.abandon(std::move(sent->link), std::move(worker));
-  } else if (stays_open && may_reuse_server_connection() && response.status / 100 <= 3) {
-    // After an error, a server may take the unread rest of a head for another request.
+  } else if (!sent->is_done()) {
+    router_.server.abandon(std::move(*sent), std::move(worker));
+  } else if (stays_open && may_reuse_server_connection() &&
+             (response.status < 400 || response.status == 404)) {
+    // After another error, a server may take the unread rest of a head for the next request.
     router_.server.put_idle(std::move(sent->link));
   }
 }
 
 // Responding.
 
-awaitable<bool> exchange::relay() {
+awaitable<persistence> exchange::relay() {
   upstream& sent = *attempt_->sent;
   message& response = sent.response();
   const bool is_chunked = request_.is_chunked(response);
   const bool ends_with_close = response.has_unsized_body && !is_chunked;
   const bool is_stream = request_.buffered().method == "GET" && is_event_stream(response);
-  const bool keep_alive = may_keep_alive() && !ends_with_close;
+  const persistence next = ends_with_close ? persistence::close : choose_persistence();
 
-  std::string output = request_.format_response_head(response, keep_alive);
+  std::string output = request_.format_response_head(response, next);
   if (response.status == 101) {
     client_.send(std::move(output));
     co_await tunnel();
-    co_return false;
+    co_return persistence::close;
   }
 
   // Only a reset tells such a client that the body is incomplete, even if this process crashes.
@@ -377,14 +406,15 @@ awaitable<bool> exchange::relay() {
       append_body(output, response.body, is_chunked, sent.is_done());
       response.body.clear();
       client_.send(std::exchange(output, {}));
-      if (sent.is_done()) co_return keep_alive;
+      if (sent.is_done()) co_return next;
       if (!sent.failure().empty() || client_.error()) break;
     }
-    if (!upload() || (is_stream && must_end_stream())) break;
+    if (!upload() || (is_stream && (must_end_stream() || client_.has_input_ended()))) break;
+    pass_on_close();
     co_await changed_.wait_until(transfer_deadline());
   }
   client_.abort();
-  co_return false;
+  co_return persistence::close;
 }
 
 awaitable<void> exchange::tunnel() {
@@ -398,25 +428,25 @@ awaitable<void> exchange::tunnel() {
   client_.abort();
 }
 
-bool exchange::reject(const http_error& error) {
+persistence exchange::reject(const http_error& error) {
   message response = response_for(error);
   if (is_from_peer()) response.headers.emplace_back(outcome_header, name_of(outcome::responded));
   return respond(response);
 }
 
 /// The status is always 421, because a sidecar may retry a 5xx response, or eject its sender.
-bool exchange::report_to_peer(const attempt_result& result) {
+persistence exchange::report_to_peer(const attempt_result& result) {
   message response = response_for({421, result.cause});
   response.headers.emplace_back(outcome_header, name_of(result.kind));
   response.headers.emplace_back(cause_header, result.cause);
   return respond(response);
 }
 
-bool exchange::respond(const message& response) {
-  const bool keep_alive = may_keep_alive();
-  client_.send(request_.format_response_head(response, keep_alive) +
+persistence exchange::respond(const message& response) {
+  const persistence next = choose_persistence();
+  client_.send(request_.format_response_head(response, next) +
                (request_.is_head() ? "" : response.body));
-  return keep_alive;
+  return next;
 }
 
 // Conditions.
@@ -436,10 +466,11 @@ bool exchange::may_reuse_server_connection() const noexcept {
          !request_.is_websocket();
 }
 
-bool exchange::may_keep_alive() const noexcept {
-  return request_.keeps_alive() && request_.is_received() &&
-         router_.stage == router_stage::running &&
-         router_.admission.may_keep_alive(router_.connections);
+persistence exchange::choose_persistence() const noexcept {
+  const bool keeps_alive = request_.keeps_alive() && request_.is_received() &&
+                           router_.stage == router_stage::running &&
+                           router_.admission.may_keep_alive(router_.connections);
+  return keeps_alive ? persistence::keep_alive : persistence::close;
 }
 
 bool exchange::has_client_gone() {

@@ -18,12 +18,11 @@ class exchange {
   /// or the router's stage changes, and when a peer is declared failed.
   exchange(router_context& router, connection& client, wakeup& changed, incoming_request request);
 
-  /// Returns whether the client's connection may carry another request. The end of the response
-  /// may still be waiting to be sent.
-  awaitable<bool> run();
+  /// When it returns, the end of the response may still be waiting to be sent.
+  awaitable<persistence> run();
 
-  /// Responds with an error instead of run(), and returns as it does.
-  bool reject(const http_error& error);
+  /// Responds with an error instead of run().
+  persistence reject(const http_error& error);
 
   /// Whether this request occupies a worker that is receiving its body or sending its response.
   bool is_transferring() const noexcept;
@@ -38,11 +37,16 @@ class exchange {
   struct attempt {
     std::string owner{};                  ///< Empty if no member owns keys.
     std::shared_ptr<peer_router> peer{};  ///< Null unless the owner is another member.
+    std::string
+        peer_fault{};  ///< For `lifering status`, if the attempt failed because of the peer.
     std::optional<admission::place> place{};
     local_server::worker worker{};
     bool reuses_connection = false;
     std::optional<upstream> sent{};
   };
+
+  awaitable<persistence> serve_client();
+  awaitable<persistence> serve_peer();
 
   std::optional<http_error> find_key();
   awaitable<std::optional<http_error>> route();
@@ -58,17 +62,18 @@ class exchange {
   awaitable<attempt_result> await_response(base::duration timeout);
   bool should_resend_read() const;
   bool upload();
+  void pass_on_close();
   void end_attempt();
 
-  awaitable<bool> relay();
+  awaitable<persistence> relay();
   awaitable<void> tunnel();
-  bool report_to_peer(const attempt_result& result);
-  bool respond(const message& response);
+  persistence report_to_peer(const attempt_result& result);
+  persistence respond(const message& response);
 
   bool is_from_peer() const noexcept { return request_.from() == sender::peer; }
   bool is_buffered() const noexcept { return !request_.buffered().is_body_truncated; }
   bool may_reuse_server_connection() const noexcept;
-  bool may_keep_alive() const noexcept;
+  persistence choose_persistence() const noexcept;
   bool has_client_gone();
   bool has_key_moved() const;
   bool must_end_stream() const;

@@ -20,6 +20,12 @@ constexpr auto linger_time = 2s;
 /// With megabytes of unsent data in the kernel, we would not see a slow reader's progress.
 constexpr int max_unsent_bytes = 128 << 10;
 
+/// Returns whether a request has begun. Some clients send an empty line after a body.
+bool skip_to_request(connection& link) {
+  link.consume(std::min(link.input().find_first_not_of("\r\n"), link.input().size()));
+  return !link.input().empty();
+}
+
 std::string ip_of(endpoint address) {
   address.scope = 0;
   return net::to_asio<asio::ip::tcp>(address, false).address().to_string();
@@ -61,13 +67,10 @@ awaitable<void> front_end::accept() {
 }
 
 awaitable<void> front_end::make_room() {
-  const std::size_t limit = router_.admission.max_connections();
-  while (router_.connections >= limit) {
+  while (router_.connections >= router_.admission.max_connections()) {
     router_.warn(log_topic::connections, [&] {
-      return "The HTTP router has reached its limit of " + std::to_string(limit) +
-             " connections. New connections wait or replace idle ones. To allow more, increase " +
-             (limit < router_.options.max_connections ? "the limit of file descriptors (ulimit -n)."
-                                                      : "http_options::max_connections.");
+      return "New HTTP connections wait or replace idle ones, because the router has reached " +
+             router_.describe_connection_limit();
     });
     if (!idle_.empty() && now() >= idle_.front().idle_since + min_idle_time)
       idle_.front().link->abort();
@@ -90,13 +93,13 @@ awaitable<void> front_end::serve(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
   base::duration idle_limit = std::max<base::duration>(timeout, min_idle_time);
-  for (bool keep_alive = true; keep_alive; idle_limit = idle_timeout) {
-    while (link.input().empty()) {
+  for (auto next = persistence::keep_alive; next != persistence::close; idle_limit = idle_timeout) {
+    while (!skip_to_request(link)) {
       const auto deadline = head_deadline(*from, idle_limit);
       if (link.has_input_ended() || now() >= deadline) co_return;
       co_await from->changed.wait_until(deadline);
     }
-    keep_alive = co_await serve_request(from);
+    next = co_await serve_request(from);
     while (link.is_sending()) {
       if (now() >= link.last_activity() + timeout) co_return;
       co_await from->changed.wait_until(link.last_activity() + timeout);
@@ -114,8 +117,7 @@ awaitable<void> front_end::serve(client_list::iterator from) {
   }
 }
 
-/// Returns whether the connection may carry another request.
-awaitable<bool> front_end::serve_request(client_list::iterator from) {
+awaitable<persistence> front_end::serve_request(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
   incoming_request request({router_.secret, from->ip, host_, router_.options.max_buffered_body});
@@ -126,8 +128,6 @@ awaitable<bool> front_end::serve_request(client_list::iterator from) {
     link.consume(request.feed(link.input()));
     error = request.error();
     if (error || request.is_routable()) break;
-    // Some clients send an empty line after a body. It doesn't begin another request.
-    if (!request.has_head() && link.input().empty()) co_return true;
     if (request.take_expectation()) link.send("HTTP/1.1 100 Continue\r\n\r\n");
     const auto deadline = request.has_head()
                               ? std::max(from->idle_since, link.last_activity()) + timeout

@@ -25,7 +25,7 @@ class retry_rule {
   bool may_resend() const noexcept { return is_read_ && !may_have_executed_; }
 
   /// Returns the pause before the next attempt, or nothing if the request has failed.
-  std::optional<base::duration> on_failure(outcome result, base::time_point now) noexcept {
+  std::optional<base::duration> on_failure(outcome result) noexcept {
     using namespace std::chrono_literals;
     last_ = result;
     switch (result) {
@@ -34,10 +34,12 @@ class retry_rule {
         // The first handler usually has only found the key. After that, the rings must differ.
         return declines_ == 1 ? 0ms : 50ms * (1 << (declines_ - 2));
       case outcome::not_delivered:
-      case outcome::wrong_recipient:
-        undelivered_since_ = std::min(undelivered_since_, now);
-        if (now - undelivered_since_ >= routing_timeout) return std::nullopt;
-        return std::clamp<base::duration>(now - undelivered_since_, 5ms, 100ms);
+      case outcome::wrong_recipient: {
+        if (waited_ >= routing_timeout) return std::nullopt;
+        const auto pause = std::clamp<base::duration>(waited_, 5ms, 100ms);
+        waited_ += pause;
+        return pause;
+      }
       case outcome::rejected:
         return std::nullopt;
       default:
@@ -61,7 +63,7 @@ class retry_rule {
   bool may_have_executed_ = false;
   unsigned declines_ = 0;
   outcome last_ = outcome::responded;
-  base::time_point undelivered_since_ = base::never;
+  base::duration waited_{};  ///< Only the pauses count, and not the time in an owner's queue.
 };
 
 }  // namespace lifering::http_detail

@@ -83,7 +83,6 @@ class beast_parser final : public parser, beast::http::basic_parser<IsRequest> {
   /// Beast gets a head only when it is complete, because its own limit doesn't catch a head that
   /// arrives line by line. It would also wait forever after a bare LF, and accept folded lines.
   std::size_t feed_head(std::string_view bytes) {
-    if (IsRequest && bytes.starts_with("\r\n")) return 2;  // See RFC 9112, section 2.2.
     while (!error) {
       const std::size_t end = bytes.find('\n', next_line_);
       head_size_ = std::min(end, bytes.size()) + 1;

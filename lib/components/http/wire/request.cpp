@@ -162,7 +162,9 @@ bool incoming_request::is_chunked(const message& response) const noexcept {
   return response.has_unsized_body && !parser_->parsed.is_http_1_0;
 }
 
-std::string incoming_request::format_response_head(const message& response, bool keep_alive) const {
+std::string incoming_request::format_response_head(const message& response,
+                                                   persistence next) const {
+  const bool keep_alive = next == persistence::keep_alive;
   const bool is_http_1_0 = parser_->parsed.is_http_1_0;
   std::string out;
   out.reserve(512 + response.body.size());

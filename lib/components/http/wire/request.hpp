@@ -22,6 +22,9 @@ enum class sender {
   misdirected_peer  ///< A router that meant another process, or a client that poses as a member.
 };
 
+/// What becomes of the client's connection after a response.
+enum class persistence { close, keep_alive };
+
 /// What a router tells the owner about a request that it forwards.
 struct forwarding {
   std::string key{};        ///< Empty in a probe.
@@ -72,7 +75,7 @@ class incoming_request {
 
   /// Whether the response's body is sent to this client in chunks.
   bool is_chunked(const message& response) const noexcept;
-  std::string format_response_head(const message& response, bool keep_alive) const;
+  std::string format_response_head(const message& response, persistence next) const;
 
  private:
   void on_head();
