@@ -1,7 +1,15 @@
 """A running lifering-agent, or another program that prints the same events."""
 import json
+import random
 import subprocess
 import threading
+import time
+
+
+def wait_until_idle():
+    """For some seconds after a change, members send extra pings to confirm each other's rings, and so find a failure
+    sooner than usual. The random part varies the phase of the regular probes."""
+    time.sleep(14 + random.random())
 
 
 class Agent:

@@ -16,6 +16,8 @@
 //            reported it. Its port is closed; after `-mute`, its host is unresponsive
 //     mass   the last `mass` members crash together: seconds until every survivor reported them all
 //     end    failures reported about members that had not crashed
+//
+// Each measurement after the join begins only when the cluster is idle again.
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -36,6 +38,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <random>
 #include <set>
 #include <string>
 #include <string_view>
@@ -64,6 +67,12 @@ struct plan {
 
 double seconds_since(clock_type::time_point then) {
   return std::chrono::duration<double>(clock_type::now() - then).count();
+}
+
+/// For some seconds after a change, members send extra pings to confirm each other's rings, and so
+/// find a crash sooner than usual. The random part varies the phase of the regular probes.
+void wait_until_idle() {
+  std::this_thread::sleep_for(milliseconds(14'000 + std::random_device()() % 1000));
 }
 
 double cpu_seconds() {
@@ -266,8 +275,7 @@ void testbed::trace(double seconds) {
 }
 
 void testbed::idle() {
-  // After a change, members confirm each other's rings and keep the old ones for some seconds.
-  std::this_thread::sleep_for(std::chrono::seconds(12));
+  wait_until_idle();
   const double used = cpu_seconds();
   const auto before = loopback();
   std::this_thread::sleep_for(std::chrono::seconds(plan_.idle));
@@ -289,6 +297,7 @@ void testbed::end_member(std::size_t index) {
 }
 
 void testbed::crash(bool mute) {
+  wait_until_idle();
   const auto since = clock_type::now();
   end_member(--next_);
   if (mute) {
@@ -299,6 +308,7 @@ void testbed::crash(bool mute) {
 }
 
 void testbed::mass() {
+  wait_until_idle();
   const auto since = clock_type::now();
   std::vector<std::string> victims;
   for (unsigned i = 0; i < plan_.mass; ++i) {

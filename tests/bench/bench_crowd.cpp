@@ -22,6 +22,9 @@ constexpr char usage[] = R"(bench_crowd MEMBERS SEED STEP...
 
 constexpr member_id first_to_go = 10;
 
+/// Up to this many members send extra pings after a change, which find a crash sooner than usual.
+constexpr member_id max_size_with_extra_pings = 257;
+
 double seconds(duration time) {
   return std::chrono::duration<double>(time).count();
 }
@@ -66,6 +69,7 @@ int main(int argc, char** argv) {
   member_id next_to_go = first_to_go;
   bool is_right = true;
   for (int i = 3; i < argc; ++i) {
+    if (size <= max_size_with_extra_pings) in.run(14s);
     in.counted = {};
     const time_point began = in.all.world.now();
     std::printf("%u members, %s:", size, argv[i]);

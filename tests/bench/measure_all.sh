@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures the sections "Membership and failure detection" and "Ring lookups" of examples/guide/measurements.md, in
-# about 25 minutes. Needs root and an otherwise idle machine.
+# about 35 minutes. Needs root and an otherwise idle machine.
 #
 #   tests/bench/measure_all.sh [BUILD TREE [OUTPUT DIRECTORY]]     default build/release and its subdirectory measurements
 #
@@ -44,7 +44,7 @@ into cluster compare --kills 10 --starve 90 --plot "$out/cluster.svg"
 into ring bash "$here/bench_ring.sh" "$tree"
 into balance bash "$here/ring_shares.sh" "$tree"
 
-echo "Measuring what mostly waits, for eleven minutes." >&2
+echo "Measuring what mostly waits, for fifteen minutes." >&2
 into loss compare --members 60 --loss 20 --idle 600 --kills 5 --only lifering &
 sleep 10
 {

@@ -19,7 +19,7 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 import namespaces
-from agents import Agent
+from agents import Agent, wait_until_idle
 from compare_clusters import RUNS
 from servers import wait_until
 
@@ -55,7 +55,7 @@ def measure(given, clusters):
         start_clusters(given.agent, memberlist, given.members, clusters)
     everybody = [each for members in clusters.values() for each in members]
     wait_until(lambda: all(len(each.present) == given.members for each in everybody), "the clusters have formed")
-    time.sleep(10)  # The gossip about the joins must have ended.
+    wait_until_idle()
     for each in everybody:
         each.failures.clear()
     starved = [each for members in clusters.values() for each in members[-given.starved:]]

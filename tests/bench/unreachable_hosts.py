@@ -8,14 +8,13 @@ nothing responds for them, not even with an error.
 """
 import argparse
 import pathlib
-import random
 import statistics
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import namespaces
-from agents import Agent
+from agents import Agent, wait_until_idle
 from namespaces import NODE
 from servers import wait_until
 
@@ -38,9 +37,8 @@ def measure(program, members, hosts, flags, agents):
         agents.append(Agent(name, network.inside(*command(name, f"{network.ip}:20000"))))
     wait_until(lambda: all(len(each.present) == len(agents) for each in agents), "all see all")
     survivors, times = agents[:members], []
-    time.sleep(10)  # The gossip about the joins must have ended.
     for number, victim in enumerate(agents[members:]):
-        time.sleep(2 + random.random())  # The random part varies where in a probe interval the host is unplugged.
+        wait_until_idle()
         name, unplugged_at = f"host-{number}", time.time()
         networks[number].unplug()
         victim.process.kill()

@@ -9,7 +9,6 @@ import argparse
 import contextlib
 import os
 import pathlib
-import random
 import signal
 import statistics
 import sys
@@ -17,13 +16,12 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import namespaces
-from agents import Agent
+from agents import Agent, wait_until_idle
 from servers import wait_until
 from sidecar import Sidecar
 
 PORTS = {"udp": 7000, "tcp": 7001}
 KEY_FILE = "/run/key"
-QUIET_SECONDS = 5  # The failover guarantee assumes that the cluster has been quiet for this long.
 
 
 class Clusters:
@@ -53,7 +51,7 @@ class Clusters:
 
     def wait_until_complete(self):
         wait_until(lambda: all(len(each.present) == len(self.hosts) for each in self.everybody()), "all see all")
-        time.sleep(QUIET_SECONDS + random.random())  # The random part varies the phase of the probes.
+        wait_until_idle()
         for each in self.everybody():
             each.failures.clear()
             each.failed_at.clear()

@@ -90,8 +90,8 @@ int main(int argc, char** argv) {
     auto all = form_cluster(size, {"--profile", profile});
     std::printf("%zu agents, profile %s: all started and of one view after %.2f s\n", size,
                 profile.c_str(), unix_seconds() - begin);
-    // Until the gossip about the joins has ended.
-    std::this_thread::sleep_for(std::chrono::seconds(5));
+    // Until the gossip and the extra pings after the joins have ended.
+    std::this_thread::sleep_for(std::chrono::seconds(14));
     measure_idle(all, seconds);
     measure_crash(all);
   } catch (const std::exception& error) {

@@ -9,6 +9,8 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
+	mathrand "math/rand"
 	"net"
 	"os"
 	"strings"
@@ -67,6 +69,8 @@ type testbed struct {
 	witnesses []*witness
 	ended     map[string]bool
 	next      int
+	// The ports of unresponsive members. Without a reference, the garbage collector would close them.
+	openPorts []io.Closer
 }
 
 func nameOf(i int) string { return fmt.Sprintf("node-%04d", i) }
@@ -127,8 +131,21 @@ func (v *testbed) join() {
 		"all_see_all_s": time.Since(since).Seconds(), "complete": complete, "cpu_s": processor() - used})
 }
 
+// Waits for as long as bench_cluster.cpp does.
+func waitUntilIdle() {
+	time.Sleep(time.Duration(14000+mathrand.Intn(1000)) * time.Millisecond)
+}
+
+func (v *testbed) keepOpen(port io.Closer, err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	v.openPorts = append(v.openPorts, port)
+}
+
 func (v *testbed) rest() {
-	time.Sleep(12 * time.Second) // As long as bench_cluster.cpp waits.
+	waitUntilIdle()
 	used := processor()
 	bytes, packets := loopback()
 	time.Sleep(time.Duration(*idle) * time.Second)
@@ -141,6 +158,7 @@ func (v *testbed) rest() {
 
 // Stops members; optionally leaves their ports open but unresponsive; waits until every survivor knows.
 func (v *testbed) end(what string, count int, unresponsive bool) {
+	waitUntilIdle()
 	since := time.Now()
 	var victims []string
 	for i := 0; i < count; i++ {
@@ -150,8 +168,8 @@ func (v *testbed) end(what string, count int, unresponsive bool) {
 		v.members[v.next].Shutdown()
 		if unresponsive {
 			address := fmt.Sprintf("127.0.0.1:%d", *port+v.next)
-			net.ListenPacket("udp", address)
-			net.Listen("tcp", address)
+			v.keepOpen(net.ListenPacket("udp", address))
+			v.keepOpen(net.Listen("tcp", address))
 		}
 	}
 	first, last, all := 0.0, 0.0, false
