@@ -46,9 +46,9 @@ struct server_id {
 
 /// The `hash` directive of nginx 1.22, and Perl's Cache::Memcached::Fast.
 ///
-/// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" differ. owners()
-/// returns the order in which nginx tries the servers. Each unit of weight costs 160 points on the
-/// hash ring, so avoid huge weights.
+/// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" differ. With
+/// `consistent`, owners() returns the order in which nginx tries the servers. Each unit of weight
+/// costs 160 points on the hash ring, so avoid huge weights.
 struct LIFERING_API nginx {
   /// The forms of nginx's `hash` directive.
   enum class methods : std::uint8_t {
@@ -233,9 +233,10 @@ struct LIFERING_API envoy_ring {
   /// The available hash functions.
   enum class hashes : std::uint8_t {
     xxhash64,
-    murmur2,  ///< Envoy's MURMUR_HASH_2. It is used for both points and keys.
+    murmur2,  ///< Envoy's MURMUR_HASH_2.
   };
-  hashes hash = hashes::xxhash64;  ///< The hash function to use.
+  /// The hash function for the servers' points. As in Envoy, keys are always hashed with xxHash.
+  hashes hash = hashes::xxhash64;
   friend constexpr auto names_of(hashes) { return std::array{"xxhash64", "murmur2"}; }
 
   std::uint32_t unit = 1;            ///< Envoy's weight = ring weight x `unit`. 1 to 1000.

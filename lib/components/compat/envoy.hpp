@@ -43,8 +43,7 @@ inline std::vector<double> weight_fractions(const std::vector<server>& servers) 
 /// Hashes keys to 64 bits as Envoy's ring_hash does, and maps the result onto our 32-bit circle.
 class envoy_table final : public ring_detail::foreign_table {
  public:
-  envoy_table(envoy_ring::hashes function, wide_circle circle)
-      : function_(function), circle_(std::move(circle)) {}
+  explicit envoy_table(wide_circle circle) : circle_(std::move(circle)) {}
 
   std::uint32_t hash_of(std::string_view key) const noexcept override;
 
@@ -54,7 +53,6 @@ class envoy_table final : public ring_detail::foreign_table {
   std::size_t bytes() const noexcept override { return sizeof *this + circle_.bytes(); }
 
  private:
-  envoy_ring::hashes function_;  ///< The hash function for keys.
   wide_circle circle_;
 };
 

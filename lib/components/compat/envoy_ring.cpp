@@ -89,7 +89,7 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
         }
       }
     }
-    return std::make_unique<envoy_table>(options().hash, wide_circle{std::move(wide), points});
+    return std::make_unique<envoy_table>(wide_circle{std::move(wide), points});
   }
 
  private:
@@ -108,8 +108,9 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
 
 }  // namespace
 
+// Envoy's hash policies (its file hash_policy.cc) use xxHash, whatever the ring's hash function is.
 std::uint32_t envoy_table::hash_of(std::string_view key) const noexcept {
-  return narrow(envoy_hash(function_, key));
+  return narrow(xxhash64(key, 0));
 }
 
 placement_options envoy_ring::placement() const {

@@ -59,11 +59,24 @@ std::string label_prefix(const ketama& options, const server& each) {
   return port == "11211" ? std::string{host} : with_port;
 }
 
+hashes default_key_function(const ketama& options) noexcept {
+  if (options.client == ketama::clients::twemproxy) return hashes::fnv1a_64;
+  return options.weighted ? hashes::md5 : hashes::one_at_a_time;
+}
+
+hashes key_function(const ketama& options) noexcept {
+  return options.hash == hashes::automatic ? default_key_function(options) : options.hash;
+}
+
+hashes point_function(const ketama& options) noexcept {
+  return options.ring_hash == hashes::automatic ? key_function(options) : options.ring_hash;
+}
+
 std::uint32_t key_hash_of(const ketama& options, std::string_view key) noexcept {
   const std::string& tag = options.hash_tag;
   if (tag.size() == 2) key = hash_tag_of(key, tag[0], tag[1]);
   if (key.empty() && options.client == ketama::clients::twemproxy) return 0;
-  return memcached_hash(options.hash, key);
+  return memcached_hash(key_function(options), key);
 }
 
 class ketama_rule final : public system_rule<ketama_rule, ketama> {
@@ -75,18 +88,13 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     return options.client != ketama::clients::twemproxy;
   }
 
-  /// Replaces `automatic` by the client's default hashes.
+  /// Replaces the client's default hashes by `automatic`, which is what parse() assumes for an
+  /// option that the text omits.
   static ketama canonical(ketama options) {
-    if (options.hash == hashes::automatic) {
-      const bool is_twemproxy = options.client == ketama::clients::twemproxy;
-      options.hash = is_twemproxy ? hashes::fnv1a_64
-                                  : (options.weighted ? hashes::md5 : hashes::one_at_a_time);
-    }
-    if (options.weighted) {
-      options.ring_hash = hashes::automatic;  // The weighted form always takes its points from MD5.
-    } else if (options.ring_hash == hashes::automatic) {
-      options.ring_hash = options.hash;
-    }
+    // The weighted form always takes its points from MD5.
+    if (options.weighted || options.ring_hash == key_function(options))
+      options.ring_hash = hashes::automatic;
+    if (options.hash == default_key_function(options)) options.hash = hashes::automatic;
     return options;
   }
 
@@ -166,7 +174,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
             points.push_back({word, each.owner});
           }
         } else {
-          points.push_back({memcached_hash(options().ring_hash, label), each.owner});
+          points.push_back({memcached_hash(point_function(options()), label), each.owner});
         }
       }
     }

@@ -2,6 +2,7 @@
 #include <lifering/compat.hpp>
 
 #include "compat/envoy.hpp"
+#include "compat/hashes/xxhash.hpp"
 #include "compat/wide_circle.hpp"
 #include "ring/foreign.hpp"
 #include "ring/oracle_rows.hpp"
@@ -90,6 +91,15 @@ struct foreign_points {
 
 TEST_CASE("owners match all those recorded from gRPC's ring_hash", "[compat]") {
   CHECK(compare_with_oracle("grpc-ring-hash.tsv", grpc_ring) == agreement{1688, 0});
+}
+
+TEST_CASE("a ring with MurmurHash2 points still hashes keys with xxHash, as Envoy does",
+          "[compat]") {
+  const auto ring = ring_of(compat::parse("envoy_ring:hash=murmur2"), address_nodes(3)).snapshot();
+  for (int i = 0; i < 100; ++i) {
+    const std::string key = "user:" + std::to_string(i);
+    CHECK(ring.token(key) == compat::xxhash64(key, 0) >> 32);
+  }
 }
 
 TEST_CASE("owners match those that Envoy's unit tests expect", "[compat]") {

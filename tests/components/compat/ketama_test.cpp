@@ -141,7 +141,7 @@ TEST_CASE("owners match libmemcached's in the unweighted configurations that do 
     const bool no_md5 = text.find("weighted=off") != text.npos && text.find("md5") == text.npos;
     return no_md5 ? made : std::nullopt;
   };
-  CHECK(compare_with_oracle("libmemcached.tsv", make) == agreement{728, 1096});
+  CHECK(compare_with_oracle("libmemcached.tsv", make) == agreement{696, 1128});
 }
 
 TEST_CASE("ketama rejects the 15-bit hash `crc` if it would send all keys to one server",

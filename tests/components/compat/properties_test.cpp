@@ -138,17 +138,20 @@ TEST_CASE("removing a node moves only its own keys if, and only if, the imitated
           "[compat]") {
   for (const candidate& each : candidates) {
     CAPTURE(each.text);
-    hash_ring ring = ring_of(compat::parse(each.text), some_nodes(12));
-    const auto before = ring.snapshot();
-    const std::string gone = before.owner("key")->name;
-    ring.remove(gone);
-    std::uint64_t others = 0;
-    const auto moves = lifering::diff(before, ring.view());
-    for (const auto& range : moves.ranges()) {
-      others += range.old_owner->name == gone ? 0 : range.size();
+    bool moves_only_its_own = true;
+    for (const ring_node& gone : some_nodes(12)) {
+      hash_ring ring = ring_of(compat::parse(each.text), some_nodes(12));
+      const auto before = ring.snapshot();
+      ring.remove(gone.name);
+      std::uint64_t others = 0;
+      const auto moves = lifering::diff(before, ring.view());
+      for (const auto& range : moves.ranges()) {
+        others += range.old_owner->name == gone.name ? 0 : range.size();
+      }
+      CHECK(before.share(gone.name) + others == moves.moved());
+      if (others != 0) moves_only_its_own = false;
     }
-    CHECK((others == 0) == each.moves_only_its_own);
-    CHECK(before.share(gone) + others == moves.moved());
+    CHECK(moves_only_its_own == each.moves_only_its_own);
   }
 }
 
@@ -226,5 +229,5 @@ TEST_CASE("the hashes, shares and sizes of all compat placements match the recor
       CHECK(ring.bytes() >= 4 * ring.points());
     }
   }
-  CHECK(digest.value() == 0xa17c517e45a5d0f6U);
+  CHECK(digest.value() == 0xd7bd30242447a15aU);
 }

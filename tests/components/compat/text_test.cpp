@@ -23,8 +23,10 @@ TEST_CASE("parsing a placement's text gives the same placement", "[compat]") {
            "haproxy",
            "haproxy:hash=crc32,avalanche=off,key=addr-port,number=name",
            "ketama",
-           "ketama:client=twemproxy,hash=fnv1a_64,hash_tag={}",
-           "ketama:weighted=off,hash=one_at_a_time,ring_hash=jenkins,spy=on",
+           "ketama:client=twemproxy,hash_tag={}",
+           "ketama:client=twemproxy,hash=md5",
+           "ketama:weighted=off,hash=md5",
+           "ketama:weighted=off,ring_hash=jenkins,spy=on",
            "envoy_ring:min=64,max=4096,hash=murmur2",
            "maglev:size=5003",
            "redis_slots:tags=off,ranges=0-99@a;100-16383@b\\x3bc\\x40\\x2c\\x5c\\xff",
@@ -46,6 +48,8 @@ TEST_CASE("equivalent options give the same placement id, and different options 
   CHECK(id("haproxy:hash=sdbm,avalanche=on") == id("haproxy"));
   CHECK(id("haproxy:avalanche=off,hash=crc32") == id("haproxy:hash=crc32,avalanche=off"));
   CHECK(id("ketama:hash=md5") == id("ketama"));
+  CHECK(id("ketama:client=twemproxy,hash=fnv1a_64") == id("ketama:client=twemproxy"));
+  CHECK(id("ketama:weighted=off,ring_hash=one_at_a_time") == id("ketama:weighted=off"));
   CHECK(id("nginx:ids=b@2;a@1") == id("nginx:ids=a@1;b@2"));
   CHECK(id("nginx:order=b;a") != id("nginx"));
   std::vector<std::uint64_t> ids{placement_options::classic().id(), placement_options::mixed().id(),
