@@ -430,6 +430,11 @@ class Kubernetes(KubernetesTest):
             self.assertEqual(send(command), expected)
             self.assertEqual([each[:4] for each in server.requests], [(method, path, "Bearer test", body)])
 
+    def test_ignores_a_slash_at_the_end_of_the_server(self):
+        # The test server would hide a doubled slash in the path.
+        _, send = self.connect_to_double(STORE_SERVER="https://127.0.0.1:1/")
+        self.assertIn("the Kubernetes API at https://127.0.0.1:1: ", send("list"))
+
     def test_errors_state_the_cause_and_suggest_a_fix(self):
         server, send = self.connect_to_double()
         prefix = f"the Kubernetes API at https://127.0.0.1:{server.server_port}: "

@@ -199,6 +199,7 @@ std::shared_ptr<lifering::lease_store> lifering::kubernetes_lease_store(
                 "invalid Kubernetes API server address \"" + settings.server +
                     "\"; run in a pod, or set kubernetes_options::server to https://HOST:PORT"});
   }
+  if (settings.server.ends_with('/')) settings.server.pop_back();
   const std::string namespace_file = settings.service_account_dir + "/namespace";
   if (settings.lease_namespace.empty())
     settings.lease_namespace = first_word_of_file(namespace_file);
