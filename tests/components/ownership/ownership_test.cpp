@@ -16,6 +16,13 @@
 namespace lifering_test::holders {
 namespace {
 
+TEST_CASE("a function that returns its error is not accepted as a handler") {
+  using lifering::key_handler;
+  STATIC_REQUIRE(std::is_convertible_v<void (*)(const tenure&), key_handler>);
+  STATIC_REQUIRE_FALSE(std::is_convertible_v<lifering::result<> (*)(const tenure&), key_handler>);
+  STATIC_REQUIRE_FALSE(std::is_convertible_v<bool (*)(const tenure&), key_handler>);
+}
+
 TEST_CASE("leave() and await_agreement() wait for a key's guards and its release", "[long]") {
   const bool leaves = GENERATE(true, false);
   world here;
