@@ -1,5 +1,6 @@
 #include "common/service.hpp"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -59,6 +60,17 @@ std::size_t raise_descriptor_limit() {
   const rlimit raised{files.rlim_max, files.rlim_max};
   if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
   return static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur, SIZE_MAX));
+}
+
+bool prepare_standard_streams() {
+  std::signal(SIGPIPE, SIG_IGN);
+  // If stdin, stdout or stderr is closed, we open /dev/null in its place, so that no socket gets
+  // that descriptor. For stdout it is opened read-only, so that writes still fail.
+  for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
+    const int mode = descriptor == STDERR_FILENO ? O_WRONLY : O_RDONLY;
+    if (fcntl(descriptor, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
+  }
+  return true;
 }
 
 void write_line(int descriptor, std::string_view line) {

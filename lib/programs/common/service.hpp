@@ -31,6 +31,10 @@ void force_exit_after(std::chrono::seconds time) noexcept;
 /// Raises the process's limit of open file descriptors as far as allowed, and returns that limit.
 std::size_t raise_descriptor_limit();
 
+/// Makes it harmless that a standard stream is closed, or has lost its reader. Call it before any
+/// descriptor is opened. Returns false on failure.
+bool prepare_standard_streams();
+
 /// Writes one line to stdout or stderr, or drops it if the descriptor doesn't become writable
 /// within a second. It bypasses stdio, because exit() would wait for a thread that is blocked in
 /// stdio.

@@ -33,7 +33,7 @@ endif()
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
-  set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory delayed_flush exit_codes greedy_client protocol
+  set(cases binary_protocol binary_replies bootstrap_expect borrowed_memory closed_output delayed_flush exit_codes greedy_client protocol
     rolling_restart service_manager split_input statistics stop_with_requests text_replies
     unreachable_owner values_are_never_commands web_requests)
   if(LIFERING_SANITIZE)  # Each join would take many seconds with the default number of shards.
@@ -43,7 +43,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
       pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
-    list(APPEND cases changed_address drain metrics pins readiness)
+    list(APPEND cases changed_address drain leave_command metrics pins readiness unready_during_handoff)
   endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}

@@ -498,6 +498,7 @@ def exit_codes():
                 ("--advertise-peers 0.0.0.0:1", 2, "0.0.0.0:1"),
                 ("--peer-timeout 9", 2, "peer_timeout"),
                 ("--replicas 9", 2, "from 1 to 8"),
+                ("--segment-bits 17", 2, "at most 16"),
                 ("--weight 0.001", 2, "0.001"),
                 ("--encryption require", 2, "--encryption require"),
                 ("--key-file /nonexistent", 75, "/nonexistent"),
@@ -509,8 +510,23 @@ def exit_codes():
             status, printed, errors = run(*options.split())
             expect((options, status, printed), (options, code, ""))
             assert re.fullmatch(f"lifering-cache: .*{re.escape(reason)}.*\n", errors), errors
+    expect(json.loads(run("--log-format", "json", "--clients", "192.0.2.1:11211")[2])["level"], "error")
     status, printed, _ = run("--help")
     assert status == 0 and all(part in printed for part in ("Usage: lifering-cache", "--replicas R", "--join", "Exit codes")), printed
+
+
+def closed_output():
+    """A member serves even if nobody reads its "ready"."""
+    def responds():
+        expect(members[0].poll(), None)
+        with contextlib.suppress(ConnectionError):
+            return exchange(0, "mn\r\n")
+
+    with Members("--bootstrap-expect", "2", count=0) as members:
+        members.start(0, wait=False)
+        members[0].stdout.close()
+        members.start(1)
+        eventually(responds)
 
 
 def service_manager():
@@ -1026,6 +1042,38 @@ def drain():
         members[3].kill()
         members.pop(3).wait()
         expect(hits(0, "a"), 500)
+
+
+def control_status(n, method, path):
+    control = http.client.HTTPConnection(HOST, 11330 + n, timeout=PATIENCE)
+    control.request(method, path)
+    return control.getresponse().status
+
+
+def leave_command():
+    """After `lifering leave`, a member hands off its entries and exits with 0, so its service manager doesn't restart it."""
+    with Members(count=1) as members:
+        members.start(1, "--control", f"{HOST}:11331")
+        fill("a")
+        expect(control_status(1, "POST", "/leave"), 200)
+        expect(members[1].wait(PATIENCE), 0)
+        expect(hits(0, "a"), 500)
+
+
+def unready_during_handoff():
+    """A member that has closed its clients' port is not ready, however long its handoff takes."""
+    def is_closed():
+        with socket.socket() as client:
+            return client.connect_ex(client_address(0)) != 0
+
+    with Members("--tolerated-outage", "60000", count=0) as members:
+        members.start(0, "--control", f"{HOST}:11330")
+        members.start(1)
+        freeze(members[1], True)
+        members[0].terminate()
+        eventually(is_closed)
+        expect(control_status(0, "GET", "/ready"), 503)
+        freeze(members[1], False)
 
 
 def pins():
