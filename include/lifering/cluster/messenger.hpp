@@ -43,7 +43,8 @@ class LIFERING_API messenger {
   ///
   /// Broadcasts are designed for about ten messages per second in the whole cluster. A member that
   /// fails to fetch a broadcast counts it in the metric `broadcasts_missed`. That can happen to
-  /// a burst whose sender leaves or crashes within the next seconds.
+  /// a burst whose sender leaves or crashes within the next seconds. A broadcast that a restarted
+  /// member sends before it has joined can be lost without being counted.
   ///
   /// Errors: busy if this member has sent 256 broadcasts within the last 20 probe intervals (10 s
   /// by default). The message was not sent, and can be retried.
