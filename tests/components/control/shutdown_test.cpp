@@ -2,6 +2,7 @@
 #include <arpa/inet.h>
 
 #include <atomic>
+#include <future>
 #include <lifering/cluster.hpp>
 #include <thread>
 
@@ -37,6 +38,24 @@ bool send_once(const std::string& host, const std::string& bytes, const timeval&
   char response[64]{};
   ::recv(socket.get(), response, sizeof response - 1, 0);
   return std::string_view(response).starts_with("HTTP/1.1 200");
+}
+
+TEST_CASE("stop() responds to POST /leave and closes the control port, so the process can exit") {
+  const bool stops_in_listener = GENERATE(false, true);
+  const std::string host = own_host();
+  lifering::cluster member({.name = "a",
+                            .cluster = "test",
+                            .bind = host + ":0",
+                            .control = host + ':' + std::to_string(port),
+                            .control_token = token,
+                            .level = lifering::log_level::off});
+  if (stops_in_listener) member.on_event([&](const lifering::end_event&) { member.stop(); });
+  member.start().serve();
+  auto left = std::async(std::launch::async, send_once, host, request("POST /leave"), patiently);
+  CHECK(member.wait_for_termination());
+  member.stop();
+  CHECK_FALSE(send_once(host, request("GET /metrics"), patiently));
+  CHECK(left.get());
 }
 
 TEST_CASE("a member can be destroyed at any moment of any request", "[long]") {
