@@ -9,6 +9,7 @@
 #include <lifering/ownership.hpp>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -22,18 +23,20 @@ class event_loop {
     ::eventfd_write(wakeup_, 1);
   }
 
-  void stop() { is_running_ = false; }
+  void stop(int exit_code) { exit_code_ = exit_code; }
 
-  void run() {
+  // Returns the exit code that was passed to stop().
+  int run() {
     const int epoll = ::epoll_create1(EPOLL_CLOEXEC);
     epoll_event event{.events = EPOLLIN, .data = {}};
     ::epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup_, &event);
-    while (is_running_) {
+    while (!exit_code_) {
       eventfd_t count = 0;
       if (::epoll_wait(epoll, &event, 1, -1) == 1) ::eventfd_read(wakeup_, &count);
       for (const auto& function : take_posted())
         function();
     }
+    return *exit_code_;
   }
 
  private:
@@ -43,20 +46,21 @@ class event_loop {
   }
 
   const int wakeup_ = ::eventfd(0, EFD_CLOEXEC);
-  bool is_running_ = true;
+  std::optional<int> exit_code_;
   std::mutex mutex_;
   std::vector<std::function<void()>> posted_;
 };
 
 int main() {
-  // Declared first, so that it outlives lifering's threads, which post to it.
-  static event_loop loop;
-  static lifering::cluster cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
+  // Never destroyed, so that signal handlers and other threads can use them even during exit().
+  static auto& loop = *new event_loop;
+  static auto& cluster =
+      *new lifering::cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.wait_for_termination([](const lifering::result<>& outcome) {
     loop.post([outcome] {
       std::cout << "the member terminated: " << outcome << '\n';
-      loop.stop();
+      loop.stop(outcome ? 0 : 1);
     });
   });
   lifering::ownership tenants(cluster.start(), lifering::file_lease_store("leases"), {});
@@ -79,5 +83,7 @@ int main() {
     });
   });
   std::cout << "the loop runs while the request waits for the lease\n";
-  loop.run();
+  const int exit_code = loop.run();
+  cluster.stop();  // Delivers the last events and log lines.
+  return exit_code;
 }

@@ -43,7 +43,8 @@ int main() {
   const std::string gossip_address = "127.0.0.1:0";
   const std::vector<std::string> seeds;
 
-  static lifering::cluster cluster({
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster({
       .name = "shop-1",  // Unique, and stable across restarts.
       .cluster = "shop",
       .bind = gossip_address,
@@ -52,9 +53,13 @@ int main() {
   });
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.start();  // Joins in the background.
-  const auto server = start_your_server(cluster);
+  auto server = start_your_server(cluster);
   if (const auto serving = cluster.serve_when_joined(); !serving)  // Starts owning keys.
     std::cerr << "Not serving: " << serving.message() << '\n';
-  cluster.wait_for_termination().or_throw();  // Returns after the keys are handed off.
+  const auto outcome = cluster.wait_for_termination();  // Returns after the keys are handed off.
+  if (!outcome) std::cerr << outcome.message() << '\n';
+  server.join();   // Finish the requests in flight, and then stop your server.
+  cluster.stop();  // Delivers the last events and log lines.
   std::cout << "left\n";
+  return outcome ? 0 : 1;
 }

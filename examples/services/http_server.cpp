@@ -366,8 +366,13 @@ server::server(const std::string& address, handler handle, server_options option
 }
 
 server::~server() {
+  stop();
+}
+
+void server::stop() {
   for (const auto& each : workers_)
     each->begin_shutdown();
+  workers_.clear();
 }
 
 }  // namespace web

@@ -90,6 +90,9 @@ class server {
   /// Shuts down gracefully. The server closes the port and adds "Connection: close" to every
   /// response, so that active connections close after their next response. Idle connections are
   /// closed after 2 s, and all remaining connections after 20 s.
+  void stop();
+
+  /// Calls stop().
   ~server();
 
  private:

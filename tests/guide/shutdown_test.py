@@ -59,6 +59,13 @@ def check_that_all_servers_are_listed():
     assert programs == listed, f"EXAMPLES does not match the servers in examples/: {programs ^ listed}"
 
 
+def check_that_examples_follow_the_header():
+    """exit() would destroy a static cluster under running threads, and an exception would skip the requests in flight."""
+    mistake = re.compile(r"static lifering::cluster \w|wait_for_termination\(\)\.or_throw")
+    for path in *(ROOT / "examples").rglob("*.[ch]pp"), *(ROOT / "include").rglob("*.hpp"):
+        assert not mistake.search(path.read_text()), f"{path} does not start and stop as the top of cluster.hpp shows"
+
+
 def is_listening(port):
     with socket.socket() as client:
         return client.connect_ex(("127.0.0.1", port)) == 0
@@ -130,6 +137,7 @@ def shut_down(bin_directory, example, database, signal_number):
 def main():
     bin_directory, program = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2]
     check_that_all_servers_are_listed()
+    check_that_examples_follow_the_header()
     example = {example.program: example for example in EXAMPLES}[program]
 
     with contextlib.ExitStack() as cleanup:

@@ -55,7 +55,8 @@ int main(int argc, char** argv) try {
   const std::vector<std::string> seeds(argv + 3, argv + argc);
   const std::string grpc_address = ip + ":50051";
 
-  static lifering::cluster cluster({
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster({
       .name = name,             // Unique, and stable across restarts.
       .cluster = "greeters",    // The same on all members.
       .bind = ip + ":7946",     // The gossip address, for UDP and TCP.
@@ -77,6 +78,7 @@ int main(int argc, char** argv) try {
 
   const auto outcome = router.serve(*server);  // Replaces server->Wait().
   if (!outcome) std::cerr << "grpc_greeter: " << outcome.message() << '\n';
+  cluster.stop();  // Delivers the last events and log lines.
   return outcome ? 0 : 1;
 } catch (const std::exception& error) {
   std::cerr << "grpc_greeter: " << error.what() << '\n';

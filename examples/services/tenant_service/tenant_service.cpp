@@ -325,7 +325,8 @@ int run(settings config) {
   // The handlers share the database object, because a handler that is stuck may outlive the
   // ownership object.
   const auto db = std::make_shared<database>(config.database_address);
-  static lifering::cluster cluster(config.member);
+  // Never destroyed, so that signal handlers and other threads can use it even during exit().
+  static auto& cluster = *new lifering::cluster(config.member);
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
   cluster.start();
@@ -358,7 +359,9 @@ int run(settings config) {
   });
 
   // The server keeps running while the tenants are stored and handed off, to forward late calls.
-  return exit_code(router.serve(*server));
+  const auto outcome = router.serve(*server);
+  cluster.stop();  // Delivers the last events and log lines.
+  return exit_code(outcome);
 }
 
 settings read_settings(const std::vector<std::string>& arguments) {
