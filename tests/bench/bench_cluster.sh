@@ -81,9 +81,11 @@ run defaults "$work/memberlist"
 run equal-probes "$work/memberlist" -encryption 1 -configuration equal-probes
 run equal-timeouts "$work/memberlist" -encryption 1 -configuration equal-timeouts
 wait
+status=0
 if [[ $starve != 0 ]]; then
-  python3 "$root/tests/bench/starved_members.py" "$tree/bin/lifering-agent" --seconds "$starve" --results "$work"
+  python3 "$root/tests/bench/starved_members.py" "$tree/bin/lifering-agent" --seconds "$starve" --results "$work" || status=$?
   echo
 fi
 
 python3 "$root/tests/bench/compare_clusters.py" "$members" "$loss" "$plot" "${results[@]}"
+exit $status
