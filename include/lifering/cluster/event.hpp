@@ -9,8 +9,7 @@
 //   - The first event about a peer is `joined`. A suspicion ends with `recovered`, `failed`,
 //     `left`, or `updated` if the peer has restarted. After `failed` or `left` comes `joined`.
 //   - When a member event is delivered, ring() already includes the change, and the ring event
-//     follows. After a new ring, further changes and their events are held back for 20 ms, or up
-//     to 3 s if rings are slow to build.
+//     follows. After a new ring, further changes and their events are held back for 20 ms.
 //   - Each ring event's `before` is the previous one's `after`.
 //   - Once 4096 events are queued for slow listeners, a new event is merged with the last event
 //     about the same subject. Ring events keep their rings in memory, and are merged once those
