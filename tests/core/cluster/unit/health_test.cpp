@@ -45,7 +45,7 @@ TEST_CASE(
   CHECK(rule.next_deadline() == start + 1500ms);
   CHECK_FALSE(rule.advance(start + 1499ms));
   CHECK(rule.advance(start + 1500ms));
-  CHECK(rule.has_fault());
+  CHECK(rule.is_unhealthy());
   CHECK(rule.next_deadline() == start + 3s);
   CHECK_FALSE(drains_at(rule, start + 3s - 1ms));
   CHECK(drains_at(rule, start + 3s));
