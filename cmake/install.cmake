@@ -63,7 +63,7 @@ endif()
 install_library(lifering "${PROJECT_DESCRIPTION}" "${cflags}")
 # The excluded headers are shared only by our own libraries and programs.
 install(DIRECTORY include/lifering TYPE INCLUDE
-  REGEX "/detail/(build_version|diagnostics|extension|flags|member_flags|without_keys)[.]hpp$" EXCLUDE)
+  REGEX "/detail/(build_version|diagnostics|extension|flags|internal_services|member_flags|without_keys)[.]hpp$" EXCLUDE)
 
 # The libraries beside the core are installed if they have been built, and can be packaged apart.
 get_property(components GLOBAL PROPERTY LIFERING_COMPONENTS)

@@ -62,6 +62,18 @@ TEST_CASE("an unhealthy member takes its keys back if no healthy peer can hold t
   CHECK(stat(both.second, "unhealthy") == 1);
 }
 
+TEST_CASE("an unhealthy member drains even if no peer has its cache or its router", "[role]") {
+  auto options = never_failing_options("b");
+  options.health.bad_for = 0ms;
+  options.services = {{"cache", lifering::component_ring_marker},
+                      {"lifering.port.cache", "10.0.0.2:7948"},
+                      {"lifering.http.shop", "10.0.0.2:8080"}};
+  pair_of_members both(options, never_failing_options("a"));
+  REQUIRE(eventually([&] { return serves(both.first, "b"); }));
+  monitor(both.second).set_health(false);
+  CHECK(eventually([&] { return !serves(both.first, "b"); }));
+}
+
 TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
   auto options = member_options("b");
   options.health.bad_for = 0ms;
