@@ -16,12 +16,16 @@ namespace lifering::cluster_detail {
 /// options.
 swim::record_fields initial_record(const options& config);
 
+/// Checks that the placement accepts this member with that weight.
+std::optional<problem> check_weight(const options& config, lifering::weight weight);
+
 /// Checks the metadata and service addresses of our record against their limits, and that the
 /// record fits into a datagram. If it doesn't fit, the problem has the code `if_too_large`.
 std::optional<problem> check_record(const options& config, const swim::record_fields& record,
                                     errc if_too_large);
 
-/// Applies the metadata and service addresses of `change` to `record`, and checks the result.
+/// Applies the metadata and service addresses of `change` to `record`, and checks the result
+/// and the new weight.
 std::optional<problem> apply_update(const options& config, const member_update& change,
                                     swim::record_fields& record);
 

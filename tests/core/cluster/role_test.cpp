@@ -89,6 +89,15 @@ TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
   CHECK(eventually([&] { return serves(both.first, "b"); }));
 }
 
+TEST_CASE("update() rejects a weight that is too large for the placement", "[role]") {
+  auto options = member_options("a");
+  options.placement = lifering::placement_options::mixed();
+  cluster member(options);
+  start_serving(member);
+  CHECK(thrown_by([&] { member.update({.weight = 500'000}); }) == errc::too_many_points);
+  CHECK(member.self().weight == 1);
+}
+
 TEST_CASE("tombstones() lists failed and left members, and force_leave() turns failed into left",
           "[role]") {
   cluster first(member_options("a"));
