@@ -82,7 +82,10 @@ bool dispatcher::admit_message(std::size_t payload) {
 }
 
 bool dispatcher::fits(std::size_t payload) {
-  return !closed_ && !listeners_for<message>().empty() &&
+  if (closed_ || listeners_for<message>().empty()) return false;
+  // An empty queue accepts any message. Otherwise the sender of one that exceeds the limit would be
+  // told to try again forever.
+  return messages_.empty() ||
          counts_.message_bytes + payload + message_overhead <= max_message_bytes_;
 }
 

@@ -84,8 +84,19 @@ TEST_CASE(
   CHECK(test.dispatcher->count().message_bytes == 3 * each);
   test.run();
   CHECK(test.calls == std::vector<std::string>{filler, filler, filler});
-  CHECK(test.dispatcher->admit_message(3 * each - 128));
-  CHECK_FALSE(test.dispatcher->admit_message(3 * each - 127));
+  test.push_message(filler);
+  CHECK(test.dispatcher->admit_message(2 * each - 128));
+  CHECK_FALSE(test.dispatcher->admit_message(2 * each - 127));
+}
+
+TEST_CASE("an empty message queue accepts one message that exceeds its limit", "[dispatcher]") {
+  dispatcher_fixture test(1000);
+  const std::string large(2000, 'x');
+  CHECK(test.dispatcher->admit_message(large.size()));
+  test.push_message(large);
+  CHECK_FALSE(test.dispatcher->admit_message(0));
+  test.run();
+  CHECK(test.calls == std::vector{large});
 }
 
 TEST_CASE("many queued events and messages are all delivered", "[dispatcher]") {
