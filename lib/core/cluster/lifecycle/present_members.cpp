@@ -76,9 +76,12 @@ present_members::list present_members::publish() {
 }
 
 void present_members::set_outdated(bool is_outdated) noexcept {
-  if (std::exchange(is_outdated_, is_outdated) == is_outdated) return;
-  ring_changes_ +=
-      published_->size() + 1;  // The build takes as long as if all members had changed.
+  if (std::exchange(is_outdated_, is_outdated) != is_outdated) request_rebuild();
+}
+
+void present_members::request_rebuild() noexcept {
+  // The build may take as long as if all members had changed.
+  ring_changes_ += published_->size() + 1;
   ++total_ring_changes_;
 }
 

@@ -44,6 +44,9 @@ class present_members {
   void set_outdated(bool is_outdated) noexcept;
   bool is_outdated() const noexcept { return is_outdated_; }
 
+  /// Counts as a change of all rings, although the list is the same.
+  void request_rebuild() noexcept;
+
   /// Returns how many changes since the last call require a rebuild of the ring, and resets that
   /// count. That is so when a serving member appears, disappears or restarts, or when its weight,
   /// its zone or the keys and segments that are explicitly assigned to it change.
