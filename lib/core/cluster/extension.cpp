@@ -185,13 +185,12 @@ void extension::on_operator_query(const component& target, std::string topic,
 void extension::detach(const component& removed) const {
   cluster_driver& driver = cluster_driver::of(*cluster_);
   driver.components().detach(removed);
-  driver.post([](cluster_driver&) {});  // Makes the driver re-evaluate readiness and handoffs.
+  driver.request_commit();
 }
 
 void extension::report(const component& target, std::optional<component_report> condition) const {
   cluster_driver& driver = cluster_driver::of(*cluster_);
-  // An empty task is enough: after every task the driver re-evaluates readiness and handoffs.
-  if (driver.components().report(target, std::move(condition))) driver.post([](cluster_driver&) {});
+  if (driver.components().report(target, std::move(condition))) driver.request_commit();
 }
 
 std::map<std::string, component_report> extension::component_reports() const {
