@@ -2,7 +2,6 @@
 #include <lifering/detail/extension.hpp>
 #include <map>
 
-#include "cluster/monitor/condition.hpp"
 #include "cluster/request.hpp"
 #include "ring/claims.hpp"
 
@@ -62,7 +61,7 @@ bool extension::may_bootstrap() const noexcept {
 }
 
 member_condition extension::condition() const {
-  return cluster_detail::condition_of(cluster_driver::of(*cluster_));
+  return cluster_driver::of(*cluster_).condition();
 }
 
 void extension::stay_joining() const {

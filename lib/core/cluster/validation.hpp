@@ -2,12 +2,12 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <lifering/cluster.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
 
-#include "cluster/routing/pins.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {
@@ -28,6 +28,9 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
 /// and the new weight.
 std::optional<problem> apply_update(const options& config, const member_update& change,
                                     swim::record_fields& record);
+
+/// An edit of this member's claims: the keys and segments that are explicitly assigned to it.
+using claim_change = std::function<void(ring_claims&)>;
 
 /// Changes the keys and segments that `record` claims, and checks that the result is within the
 /// limits.

@@ -8,7 +8,6 @@
 
 #include "base/text.hpp"
 #include "cluster/condition.pb.h"
-#include "cluster/driver.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -25,21 +24,19 @@ bool is_out_of_descriptors() {
 
 }  // namespace
 
-member_condition condition_of(cluster_driver& driver) {
+member_condition condition_of(const condition_inputs& inputs) {
   member_condition condition;
-  const auto state = driver.state();
-  const member_phase phase = state.self->phase;
   std::string& text = condition.component_reports;
-  text = driver.routed_calls().describe_faults();
+  text = inputs.routing_faults;
   condition.is_degraded = !text.empty();
-  if (const auto& duplicate = state.lifecycle.waiting_duplicate) {
+  if (const auto& duplicate = inputs.lifecycle.waiting_duplicate) {
     condition.has_warning = true;
     if (!text.empty()) text += "; ";
     text += "a duplicate at " + duplicate->to_string() +
             ", which takes over the name when the member stops";
   }
-  for (const auto& [name, report] : driver.components().reports()) {
-    condition.is_rebalancing |= !report.available || report.settled_in != phase;
+  for (const auto& [name, report] : inputs.components) {
+    condition.is_rebalancing |= !report.available || report.settled_in != inputs.phase;
     condition.is_degraded |= report.degraded;
     condition.has_warning |= report.warning;
     if (report.summary.empty()) continue;
@@ -48,16 +45,13 @@ member_condition condition_of(cluster_driver& driver) {
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
   condition.is_out_of_descriptors = is_out_of_descriptors();
-  condition.is_unhealthy = driver.state().lifecycle.is_unhealthy;
-  condition.flap_damping_left = driver.observed().flap_damping_left(steady_now());
-  condition.is_stalled =
-      std::max(driver.dispatcher().time_in_call(), driver.callbacks()->time_in_call()) >
-      member_condition::max_call_time;
+  condition.is_unhealthy = inputs.lifecycle.is_unhealthy;
+  condition.flap_damping_left = inputs.flap_damping_left;
+  condition.is_stalled = inputs.time_in_call > member_condition::max_call_time;
   return condition;
 }
 
-void respond_with_condition(cluster_driver& driver, const incoming_query& query) {
-  member_condition condition = condition_of(driver);
+void respond_with_condition(member_condition condition, const incoming_query& query) {
   std::string& text = condition.component_reports;
   if (const std::size_t size = condition.encode().size(); size > query.max_response_size)
     text.resize(text.size() - std::min(text.size(), size - query.max_response_size));

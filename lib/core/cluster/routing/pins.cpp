@@ -5,7 +5,6 @@
 
 #include "base/system/clock_and_seed.hpp"
 #include "base/text.hpp"
-#include "cluster/driver.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -67,53 +66,6 @@ std::uint64_t next_generation(const record_list& members, const std::vector<memb
   for (const member& each : gone)
     highest = std::max(highest, generation_of_pin(each, key).value_or(0));
   return std::min(highest + 1, max_pin_generation);
-}
-
-// --- This member's own pins ---
-
-swim::record_ptr own_pins::restore(swim::record_ptr first) {
-  if (driver_.options().pins_file.empty()) return first;
-  file_ = std::make_unique<pins_file>(driver_.options(), driver_.log());
-  return file_->restore(std::move(first));
-}
-
-/// Changes our pins as the query requests. The response is delayed until two things have happened:
-/// - Our rings show the change. The response then carries their new checksum, which the requesting
-///   member needs if it calls await_agreement() next.
-/// - The pins file is written, so that a crash can't undo a change that we have confirmed.
-void own_pins::on_request(const incoming_query& query) {
-  const auto change = read_pin_request(query.payload);
-  if (!change) return;
-  driver_.log()(query.from == driver_.options().name ? log_level::info : log_level::warning,
-                "Updating this member's pins at the request of member " + base::quoted(query.from) +
-                    " at " + query.source.to_string() + '.');
-  driver_.change_claims(*change, [this, query](const outcome& done) {
-    if (!done.reason.empty())
-      return query.respond(done.reason.substr(0, query.max_response_size)).or_throw();
-    save([query, response = std::to_string(driver_.gossiped_record().incarnation)] {
-      query.respond(response).or_throw();
-    });
-  });
-}
-
-void own_pins::drop_replaced() {
-  const auto state = driver_.state();
-  const member self = swim::to_member(*state.self);
-  for (const auto& pin : self.claims.pins) {
-    const std::string& key = pin.first;
-    const auto replaced = members_with_replaced_pin(*state.members, key);
-    if (std::ranges::count(replaced, driver_.options().name) == 0) continue;
-    driver_.log()(
-        log_level::info,
-        "Unpinning key " + base::quoted(key) +
-            " from this member, because the key was more recently pinned to another member.");
-    driver_.change_claims([key](ring_claims& own) { own.pins.erase(key); },
-                          [this](const outcome&) { save([] {}); });
-  }
-}
-
-void own_pins::save(std::function<void()> done) {
-  file_ ? file_->save(driver_.gossiped_record(), std::move(done)) : done();
 }
 
 }  // namespace lifering::cluster_detail

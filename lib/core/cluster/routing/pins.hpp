@@ -1,27 +1,19 @@
 // A pin assigns one key to a member manually. This file decides which of two pins of a key wins,
-// how one member requests a change of another's pins, and how a member stores its own.
-// ring/claims.hpp applies the pins to a ring.
+// and how one member requests a change of another's pins. ring/claims.hpp applies the pins to a
+// ring.
 #pragma once
 
 #include <cstdint>
-#include <functional>
-#include <lifering/cluster/message.hpp>
 #include <lifering/ring/claims.hpp>
-#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "cluster/lifecycle/present_members.hpp"
-#include "cluster/routing/pins_file.hpp"
+#include "cluster/validation.hpp"
 
 namespace lifering::cluster_detail {
-
-class cluster_driver;
-
-/// An edit of this member's claims: the keys and segments that are explicitly assigned to it.
-using claim_change = std::function<void(ring_claims&)>;
 
 /// The topic of the query with which one member requests a change of another's pins. On success the
 /// response is the member's new incarnation number (the version of its gossiped data) in decimal
@@ -65,30 +57,5 @@ std::vector<member_pin> pins_of(const record_list& members, std::string_view key
 /// pins, because that member may be about to leave.
 std::vector<std::string> members_with_replaced_pin(const record_list& members,
                                                    std::string_view key);
-
-/// Changes and saves this member's own pins. Call all functions but restore() on the driver's
-/// strand.
-class own_pins {
- public:
-  explicit own_pins(cluster_driver& owner) noexcept : driver_(owner) {}
-
-  /// Adds the pins that an earlier run saved in `options::pins_file` to this member's initial
-  /// record, and returns the result.
-  swim::record_ptr restore(swim::record_ptr first);
-
-  /// Carries out a query with the topic `pin_topic`, and responds to it.
-  void on_request(const incoming_query& query);
-
-  /// Drops each of this member's pins that another member's later pin of the same key has replaced.
-  /// Call it when the members have changed.
-  void drop_replaced();
-
- private:
-  /// Writes our pins to the pins file, if there is one, and then calls `done`.
-  void save(std::function<void()> done);
-
-  cluster_driver& driver_;
-  std::unique_ptr<pins_file> file_;
-};
 
 }  // namespace lifering::cluster_detail
