@@ -9,7 +9,7 @@ lifering_messages(messages cluster condition)
 lifering_layer(cluster
   SOURCES
     cluster.cpp driver.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
-    components.cpp network_options.cpp to_string.cpp validation.cpp files/peers_file.cpp
+    components.cpp network_options.cpp pending_calls.cpp to_string.cpp validation.cpp files/peers_file.cpp
     monitor/condition.cpp monitor/metrics.cpp monitor/monitor.cpp monitor/observations.cpp monitor/status_log.cpp
     monitor/routed_calls.cpp routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
