@@ -3,7 +3,7 @@
 #include <lifering/cluster.hpp>
 #include <thread>
 
-#include "cluster/request.hpp"
+#include "cluster/api/request.hpp"
 #include "cluster/test_hooks.hpp"
 #include "cluster/validation.hpp"
 

@@ -2,7 +2,7 @@
 #include <lifering/detail/extension.hpp>
 #include <map>
 
-#include "cluster/request.hpp"
+#include "cluster/api/request.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {

@@ -1,6 +1,6 @@
 #include <lifering/cluster/messenger.hpp>
 
-#include "cluster/request.hpp"
+#include "cluster/api/request.hpp"
 #include "cluster/validation.hpp"
 
 namespace lifering {

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <lifering/cluster/routing.hpp>
 
-#include "cluster/request.hpp"
+#include "cluster/api/request.hpp"
 #include "cluster/routing/pins.hpp"
 #include "ring/claims.hpp"
 
