@@ -80,7 +80,7 @@ step_images() {
 
   heading "The images"
   build_image lifering:dev examples/deploy/Containerfile
-  build_image shop:dev examples/services/Containerfile
+  build_image shop:dev examples/services/shop/Containerfile
 
   heading "The packages"
   build_image lifering-build examples/deploy/Containerfile --target build

@@ -3,6 +3,7 @@
 
 #include <httplib.h>
 
+#include <cstddef>
 #include <lifering/http.hpp>
 #include <stdexcept>
 #include <string>
@@ -11,9 +12,10 @@
 // Serves on a free loopback port in the background, until stop() or its destruction.
 class local_server {
  public:
-  explicit local_server(httplib::Server& server)
-      : server_(server), port_(server.bind_to_any_port("127.0.0.1")) {
+  explicit local_server(httplib::Server& server, std::size_t workers = CPPHTTPLIB_THREAD_POOL_COUNT)
+      : server_(server), workers_(workers), port_(server.bind_to_any_port("127.0.0.1")) {
     if (port_ < 0) throw std::runtime_error("failed to open a port for the HTTP server");
+    server.new_task_queue = [workers] { return new httplib::ThreadPool(workers); };
     // Older versions of cpp-httplib would parse the rest of a rejected request as another request.
     server.set_keep_alive_max_count(1);
     thread_ = std::thread([&server] { server.listen_after_bind(); });
@@ -25,8 +27,7 @@ class local_server {
 
   // The options of a router in front of this server, without a key function.
   lifering::http_options router_options() const {
-    return {.server = "127.0.0.1:" + std::to_string(port_),
-            .workers = CPPHTTPLIB_THREAD_POOL_COUNT};
+    return {.server = "127.0.0.1:" + std::to_string(port_), .workers = workers_};
   }
 
   // Waits for the running handlers.
@@ -38,6 +39,7 @@ class local_server {
 
  private:
   httplib::Server& server_;
+  std::size_t workers_;
   int port_;
   std::thread thread_;
 };

@@ -10,8 +10,9 @@ endif()
 find_package(PostgreSQL REQUIRED)
 lifering_program(chaos_service SOURCES service.cpp
   LINKS lifering::balancer lifering::control lifering::postgres lifering::cache PostgreSQL::PostgreSQL)
+# Both directories have a database.hpp, and the service uses the first.
 target_include_directories(chaos_service PRIVATE
-  ${PROJECT_SOURCE_DIR}/examples/services ${PROJECT_SOURCE_DIR}/examples/services/tenant_service)
+  ${PROJECT_SOURCE_DIR}/examples/services/tenant_service ${PROJECT_SOURCE_DIR}/examples/services/shop)
 add_dependencies(chaos_service lifering-cli)
 
 lifering_add_test(chaos.checks_can_fail

@@ -133,7 +133,7 @@ def main():
                         "CURL_HOME": cleanup.enter_context(tempfile.TemporaryDirectory())}
         if "build/shop" in PAGE.read_text():
             database = Postgres(cleanup)
-            database.query((ROOT / "examples/services/schema.sql").read_text())
+            database.query((ROOT / "examples/services/shop/schema.sql").read_text())
             environment["DATABASE"] = database.address
         namespaces.isolate(needs_root=False)
         return subprocess.call(["unshare", "--pid", "--kill-child", sys.executable, "-B", __file__, PAGE.name, PROGRAMS, "--inside"],

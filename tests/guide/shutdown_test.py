@@ -46,14 +46,14 @@ EXAMPLES = [
     Example("greeter", "3", cluster="tutorial", name="greeter-3", port=8003),
     Example("grpc_greeter", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="greeters", port=50051),
     Example("route_tenants"),
-    Example("shop", schema="schema.sql"),
+    Example("shop", schema="shop/schema.sql"),
     Example("tenant_service", "example 127.0.0.1:7946 127.0.0.1:8080 $DATABASE", schema="tenant_service/schema.sql"),
     Example("user_cache"),
 ]
 
 
 def check_that_all_servers_are_listed():
-    server = re.compile(r"httplib::Server|web::server|grpc::ServerBuilder")
+    server = re.compile(r"httplib::Server|grpc::ServerBuilder")
     programs = {path.stem for path in (ROOT / "examples").rglob("*.cpp") if server.search(path.read_text())}
     listed = {example.program for example in EXAMPLES}
     assert programs == listed, f"EXAMPLES does not match the servers in examples/: {programs ^ listed}"

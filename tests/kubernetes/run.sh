@@ -41,6 +41,6 @@ if (($# == 0)); then
 else
   echo "The images are stand-ins with the programs of $1, so the Containerfiles are not tested."
   assemble lifering '[]' /bin/{false,sleep} "$1"/lifering{,-cache}
-  assemble shop '[]' /bin/{false,sleep} "$1"/{lifering,shop}
+  assemble shop '[]' /bin/false "$1"/{lifering,shop}
 fi
 PATH=$tools/bin:$PATH exec bash "$here/cluster.sh" "$state" python3 -B "$here/operations_test.py"

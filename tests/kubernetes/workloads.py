@@ -160,7 +160,7 @@ class Shop(Workload):
         self.attempted, self.acknowledged = collections.Counter(), collections.Counter()
         self.connections = collections.defaultdict(lambda: http.client.HTTPConnection(self.address, 8080, REQUEST_TIMEOUT))
         self.sql("CREATE ROLE shop LOGIN PASSWORD 'secret'; CREATE DATABASE shop OWNER shop", user="postgres")
-        self.sql((EXAMPLES / "services/schema.sql").read_text())
+        self.sql((EXAMPLES / "services/shop/schema.sql").read_text())
         (STATE / "database.env").write_text("PGHOST=10.10.0.1\nPGDATABASE=shop\nPGUSER=shop\nPGPASSWORD=secret\n")
 
     @staticmethod

@@ -132,7 +132,9 @@ class Pod:
         return get(f"http://{self.ip}:{port}{probe['path']}") != ""
 
     def open_ports(self):
-        return {(line.split()[0], int(line.split()[4].rpartition(":")[2])) for line in self.host.run("ss -Hltun").splitlines()}
+        """Omits the server behind a router, which listens only on loopback."""
+        listeners = self.host.run("ss -Hltun not src 127.0.0.1").splitlines()
+        return {(line.split()[0], int(line.split()[4].rpartition(":")[2])) for line in listeners}
 
     def stop(self):
         """Returns the exit code, and how many seconds the pod has taken."""
@@ -175,7 +177,7 @@ def start_database(cleanup):
     database = servers.Postgres(cleanup, "-h", NODE)
     pathlib.Path(database.directory, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
     database.query(f"ALTER ROLE test PASSWORD '{DATABASE['PGPASSWORD']}'; SELECT pg_reload_conf();"
-                   + (servers.OPERATIONS.parent / "services/schema.sql").read_text())
+                   + (servers.OPERATIONS.parent / "services/shop/schema.sql").read_text())
 
 
 def wait_until_healthy(workload):

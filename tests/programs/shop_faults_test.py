@@ -2,20 +2,19 @@
 
     shop_faults_test.py SHOP [--quiet-machine]
 
-It fails if a write is lost or applied twice, if a read is stale for longer than the expiry, if a stream misses the latest version,
-or if a graceful change fails a request. With --quiet-machine, the load is twice as high, and each stream must also be up to
-date within the expiry, plus half a second for the reload. It prints the table of measurements.md.
+It fails if a write is lost or applied twice, if a read is stale for longer than the expiry, or if a graceful change fails a
+request. With --quiet-machine, the load is twice as high. It prints the table of measurements.md.
 
 A write repairs a stale cart, so each customer writes only briefly, and is then only read for twice the expiry. A few customers of
 one member write all the time, which gives the balancer something to move. One customer has several clients that never pause,
-and slow queries. The rows of others are deleted behind their owners, and must not come back.
+and slow queries. The rows of others are deleted behind their owners, and must not come back. Traders add ropes and move
+them to each other, and none may be lost.
 """
 import asyncio
 import collections
 import contextlib
 import dataclasses
 import itertools
-import json
 import math
 import random
 import re
@@ -47,8 +46,11 @@ class Clients:
 
     def __init__(self, shops):
         self.shops, self.targets, self.history = shops, list(shops.running), []
+        self.additions, self.moves = [], []  # The requests of the traders.
         self.hot = list(itertools.islice(shops.customers_of("shop-1"), 6))
-        self.events = {customer: [] for customer in self.hot + CUSTOMERS[::4]}  # Times and versions.
+
+    def all_requests(self):
+        return self.history + self.additions + self.moves
 
     @contextlib.asynccontextmanager
     async def connect(self, line, customer):
@@ -61,12 +63,15 @@ class Clients:
         request = Request(is_write, customer, now())
         if is_recorded:
             self.history.append(request)
+        return await self.complete(request, "POST /cart/anvil" if is_write else "GET /cart")
+
+    async def complete(self, request, line):
         try:
-            async with self.connect("POST /cart/anvil" if is_write else "GET /cart", customer) as reader:
+            async with self.connect(line, request.customer) as reader:
                 request.response = (await asyncio.wait_for(reader.read(), PATIENCE)).decode()
         except OSError as error:
             request.response = repr(error)
-        if found := re.match(r"HTTP/1.0 200.*version (\d+)", request.response, re.S):
+        if found := re.match(r"HTTP/1.[01] 200.*version (\d+)", request.response, re.S):
             request.version, request.ended = int(found[1]), now()
         return request.version
 
@@ -84,33 +89,25 @@ class Clients:
                 await self.send(True, customer)
             await asyncio.sleep(1)
 
-    async def follow(self, customer):
-        """Reconnects when the stream closes, or has missed two heartbeats."""
-        while True:
-            with contextlib.suppress(OSError):
-                async with self.connect("GET /cart/events", customer) as reader, asyncio.timeout(5) as timeout:
-                    while (line := await reader.readline()).endswith(b"\n"):
-                        timeout.reschedule(now() + 5)
-                        if line.startswith(b"data:"):
-                            self.events[customer].append((now(), json.loads(line[5:])["version"]))
-            await asyncio.sleep(0.05)
+    async def trade(self, working):
+        while not working.done():
+            giver, recipient = (f"trader-{number}" for number in random.sample(range(6), 2))
+            self.additions.append(addition := Request(True, giver, now()))
+            if await self.complete(addition, "POST /cart/rope"):
+                self.moves.append(move := Request(True, giver, now()))
+                await self.complete(move, f"POST /cart/rope/move/{recipient}")
+            await asyncio.sleep(0.2)
 
     async def run_during(self, work):
-        streams = [asyncio.create_task(self.follow(customer)) for customer in self.events]
         async with asyncio.TaskGroup() as tasks:
             working, readers = tasks.create_task(asyncio.to_thread(work)), itertools.cycle(CUSTOMERS)
-            for client in [self.write_after_deletions] + 32 * [self.write_without_pause]:
+            for client in [self.write_after_deletions] + 3 * [self.trade] + 32 * [self.write_without_pause]:
                 tasks.create_task(client(working))
             while not working.done():
                 writer = CUSTOMERS[int(now() / (2 * EXPIRY) % 1 * len(CUSTOMERS)) - random.randrange(4)]
                 for request in (True, writer), (random.random() < 0.7, random.choice(self.hot)), (False, next(readers)), (False, next(readers)):
                     tasks.create_task(self.send(*request))
                 await asyncio.sleep(0.006 if IS_QUIET else 0.012)
-        stored = self.shops.anvils()
-        behind = lambda: [customer for customer, seen in self.events.items() if not seen or seen[-1][1] < stored[customer]]
-        await asyncio.to_thread(eventually, lambda: not behind(), lambda: f"these streams lack the latest version: {behind()}")
-        for stream in streams:
-            stream.cancel()
 
 
 def wrong_carts(history, stored):
@@ -130,22 +127,21 @@ def first_times(observations):
     return collections.defaultdict(lambda: math.inf, enumerate(times))
 
 
-def delays(history, events):
-    """Returns how stale each read was, and how long each write took to reach its stream, as pairs of the write's time and seconds."""
+def stale_reads(history):
+    """Returns the time of the write that each stale read has missed, and how many seconds later the read began."""
     writes = collections.defaultdict(list)
     for each in history:
         writes[each.customer] += [(each.ended, each.version)] if each.is_write and each.version else []
-    written, streamed = ({customer: first_times(seen) for customer, seen in source.items()} for source in (writes, events))
+    written = {customer: first_times(seen) for customer, seen in writes.items()}
     missed = [(written[each.customer][each.version + 1], each.began) for each in history if not each.is_write and each.version is not None]
-    return ([(at, began - at) for at, began in missed if at < began],
-            [(at, streamed[customer][version] - at) for customer in events for at, version in writes[customer]])
+    return [(at, began - at) for at, began in missed if at < began]
 
 
 def check_that_the_checks_can_fail():
     first, second = Request(True, "a", 0, 1, 1), Request(True, "a", 2, 3, 2)
     assert [any(wrong_carts([first, second], {"a": anvils})) for anvils in (1, 2, 3)] == [True, False, True]
     assert any(wrong_carts([first, first], {"a": 1}))
-    assert delays([first, second, Request(False, "a", 20, 21, 1)], {"a": [(5, 1)]}) == ([(3, 17)], [(1, 4), (3, math.inf)])
+    assert stale_reads([first, second, Request(False, "a", 20, 21, 1)]) == [(3, 17)]
 
 
 def main(shops, hosts):
@@ -195,23 +191,27 @@ def main(shops, hosts):
             shops.wait_for_one_ring()
             time.sleep(EXPIRY)
             # The next fault must not fail a request of this period.
-            ended, begun = now(), list(clients.history)
+            ended, begun = now(), clients.all_requests()
             eventually(lambda: not is_graceful or all(each.response for each in begun), lambda: "a request got no response")
             periods.append((title, is_graceful, began, ended, sum(shops.metric(name, "balancer_claims") for name in shops.running)))
 
     asyncio.run(clients.run_during(operate))
     violations = list(wrong_carts(clients.history, shops.anvils()))
-    measured = delays(clients.history, clients.events)
-    print("| Event | Requests | Failed | Longest stale read | Longest stream delay | Segments that the balancer has moved |")
+    ropes = int(shops.database.query("SELECT sum(quantity) FROM cart_items WHERE product = 'rope'"))
+    added = sum(bool(each.version) for each in clients.additions)
+    if not added <= ropes <= len(clients.additions):
+        violations.append(f"the traders have {ropes} ropes after {len(clients.additions)} additions, of which {added} were acknowledged")
+    measured = stale_reads(clients.history)
+    print("| Event | Requests | Failed | Longest stale read | Segments that the balancer has moved |")
     for title, is_graceful, began, ended, claims in periods:
-        requests = [each for each in clients.history if began <= each.began < ended]
+        requests = [each for each in clients.all_requests() if began <= each.began < ended]
         failed = [each for each in requests if each.version is None]
-        stale, delay = (max([0, *(seconds for at, seconds in pairs if began <= at < ended)]) for pairs in measured)
-        print(f"| {title} | {len(requests):,} | {len(failed):,} | {stale:.1f} s | {delay:.1f} s | {claims:.0f} |")
+        stale = max([0, *(seconds for at, seconds in measured if began <= at < ended)])
+        print(f"| {title} | {len(requests):,} | {len(failed):,} | {stale:.1f} s | {claims:.0f} |")
         if is_graceful and failed:
             violations.append(f"{title}: requests failed, such as {failed[0]}")
-        if stale > EXPIRY + CLOCK_RESOLUTION or IS_QUIET and delay > EXPIRY + 0.5:
-            violations.append(f"{title}: a read or a stream was stale for longer than the expiry")
+        if stale > EXPIRY + CLOCK_RESOLUTION:
+            violations.append(f"{title}: a read was stale for longer than the expiry")
     writes = [each for each in clients.history if each.is_write]
     print(f"{len(writes)} writes were sent, {sum(bool(each.version) for each in writes)} acknowledged and {shops.anvils().total()} stored.")
     return "\n".join(violations) or None
@@ -221,5 +221,5 @@ check_that_the_checks_can_fail()
 namespaces.isolate("nft")
 namespaces.make_bridge()
 all_hosts = {f"shop-{number}": namespaces.Host(number, f"10.9.0.{number}") for number in range(1, 6)}
-with Shops(sys.argv[1], all_hosts, CART_EXPIRY_MS=str(1000 * EXPIRY)) as all_shops:
+with Shops(sys.argv[1], all_hosts, ["--max_connections=200"], CART_EXPIRY_MS=str(1000 * EXPIRY)) as all_shops:
     sys.exit(main(all_shops, all_hosts))

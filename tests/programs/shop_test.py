@@ -1,13 +1,15 @@
-"""examples/services/shop.cpp as three processes: how it writes, forwards, streams and shuts down.
+"""examples/services/shop/shop.cpp as three processes: how it writes, reports its health and shuts down.
 
     shop_test.py SHOP [CASE...]
 
-The expiry is long, so that it can't hide a missing reload. shop_faults_test.py tests the shop under load.
+The expiry is long, so that it can't hide a missing reload. shop_faults_test.py tests the shop under load, and components/http
+tests the router itself.
 """
+import contextlib
+import functools
 import http.client
 import http.server
 import itertools
-import json
 import pathlib
 import subprocess
 import sys
@@ -51,24 +53,41 @@ class Shop(unittest.TestCase):
         self.shops.stop(name)
         self.shops.launch(name, **variables)
 
-    def stream(self, name, tenant):
-        """Yields the carts that a stream sends, until it closes."""
-        self.send(connection := self.connect(name), "GET", "/cart/events", tenant)
-        deadline = time.monotonic() + PATIENCE
-        for line in connection.getresponse():
-            self.assertLess(time.monotonic(), deadline)
-            if line.startswith(b"data:"):
-                yield json.loads(line[5:])
+    def version_of(self, tenant):
+        return int(self.exchange(self.connect(), "GET", "/cart", tenant)[1].split()[3])
 
     def make_stale(self, tenant):
-        """Adds anvils through shop-3 until the owner, shop-2, has an outdated cart in memory. Returns the latest version."""
-        def attempt():
-            version = self.add_behind_the_owner(tenant)
-            return f"version {version} " not in self.exchange(self.connect(), "GET", "/cart", tenant)[1] and version
-        return eventually(attempt)
+        """Adds anvils in SQL until the owner has an outdated cart in memory. Returns the latest version."""
+        return eventually(lambda: (version := self.add_behind_the_owner(tenant)) != self.version_of(tenant) and version)
 
     def add_behind_the_owner(self, tenant):
-        return int(self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant, **{"X-Forwarded-To-Owner": "1"})[1].split()[1])
+        return int(self.shops.database.query(
+            f"INSERT INTO carts VALUES ('{tenant}', 1) ON CONFLICT (customer) DO UPDATE SET version = carts.version + 1;"
+            f"INSERT INTO cart_items VALUES ('{tenant}', 'anvil', 1) "
+            "ON CONFLICT (customer, product) DO UPDATE SET quantity = cart_items.quantity + 1;"
+            f"SELECT version FROM carts WHERE customer = '{tenant}'").split()[-1])
+
+    def relay_the_queries_of(self, name):
+        database = self.shops.database
+        relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
+        self.restart(name, DATABASE=database.address_in("127.0.0.1", relay.port))
+        self.shops.wait_for_one_ring()
+        return relay
+
+    @contextlib.contextmanager
+    def write_held_back(self, relay, tenant, path):
+        """The statement of a POST reaches the database only after the block."""
+        relay.freezes_at = b"INSERT INTO cart_items"
+        self.send(connection := self.connect(), "POST", path, tenant)
+        eventually(lambda: not relay.is_thawed.is_set())
+        yield
+        relay.freezes_at = None
+        relay.freeze(False)
+        self.assertEqual(self.read_response(connection)[0], 200)
+
+    def drain(self, name):
+        fetch(f"{HOSTS[name]}:7947", "/drain", "POST")
+        eventually(lambda: all(self.shops.metric(each, "ring_nodes") == 2 for each in HOSTS))
 
     def replace_with_a_fake(self, name, respond):
         """An agent takes the member's place. respond(request) returns its server's status, or None to close the connection."""
@@ -77,7 +96,7 @@ class Shop(unittest.TestCase):
                 if status := respond(self):
                     self.send_response_only(status)
                     self.end_headers()
-            do_PUT = do_OPTIONS = do_GET
+            do_PUT = do_GET
 
         self.shops.stop(name)
         server = self.enterContext(http.server.ThreadingHTTPServer((HOSTS[name], 8080), Handler))
@@ -102,10 +121,12 @@ class Shop(unittest.TestCase):
         self.assertEqual(self.exchange(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
         self.assertEqual(self.exchange(connection, "GET", "/cart", tenant)[1], f"shop-2 has version 100 of the cart of {tenant}\n100 anvil at 7\n")
 
-        for bad in "", "two words", "x" * 65:
+        for bad in "", "two words", "%61cme", "x" * 65:
             self.assertEqual(self.exchange(connection, "GET", "/cart", bad)[0], 400)
         for path in "/", "/cart/", "/cart//1", "/cart/a/b", "/cart/a/1234567", "/cart/a/{number}", "/cart/a/1/", "/cart/a%20/1":
             self.assertEqual(self.exchange(connection, "PUT", path, tenant)[0], 404, path)
+        connection.request("POST", "/cart/anvil", "x" * 100_000, {"X-Tenant": tenant})
+        self.assertEqual(self.read_response(connection)[0], 413)
 
     def test_a_stale_cart_neither_overwrites_a_write_nor_rejects_one(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
@@ -124,86 +145,82 @@ class Shop(unittest.TestCase):
         self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "version 1\n"))
         self.assertEqual(self.shops.anvils()[tenant], 1)
 
-    def test_after_a_conflict_a_non_owner_passes_the_write_to_the_owner_unless_it_has_made_too_many_hops(self):
-        tenant, query = self.tenant_of("shop-2"), self.shops.database.query
-        self.add_behind_the_owner(tenant)
-        query("CREATE SEQUENCE attempts; ALTER TABLE carts ADD writer text")
-        self.shops.before_each_update("IF nextval('attempts') % 2 = 1 THEN RETURN NULL; END IF; NEW.writer = current_setting('application_name')")
-        for hops, version, writer in (1, 2, "shop-2"), (8, 3, "shop-3"):
-            self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant, **{"X-Forwarded-To-Owner": hops})
-            self.assertEqual(query("SELECT version, writer FROM carts"), f"{version}|{writer}")
+    def test_a_write_that_has_a_conflict_and_those_that_wait_for_it_follow_the_cart_to_its_new_owner(self):
+        query, relay, tenant = self.shops.database.query, self.relay_the_queries_of("shop-2"), self.tenant_of("shop-2")
+        query("ALTER TABLE cart_items ADD writer text DEFAULT current_setting('application_name')")
+        waiting = [self.connect("shop-2") for _ in range(4)]
+        with self.write_held_back(relay, tenant, "/cart/rope"):
+            for number, connection in enumerate(waiting):
+                self.send(connection, "POST", f"/cart/rope-{number}", tenant)
+            self.exchange(self.connect("shop-2"), "GET", "/", tenant)  # The workers take a key's requests in order.
+            self.add_behind_the_owner(tenant)
+            self.drain("shop-2")
+        self.assertEqual([self.read_response(connection)[0] for connection in waiting], [200] * 4)
+        self.assertEqual(query("SELECT sum(quantity) FROM cart_items WHERE product LIKE 'rope%'"), "5")
+        self.assertEqual(query("SELECT product FROM cart_items WHERE writer = 'shop-2'"), "")
 
-    def test_writes_that_wait_for_a_cart_follow_it_to_its_new_owner(self):
-        database = self.shops.database
-        relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
-        self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
-        tenant, (first, *waiting) = self.tenant_of("shop-2"), [self.connect("shop-2") for _ in range(10)]
-        database.query("ALTER TABLE cart_items ADD writer text DEFAULT current_setting('application_name')")
-        relay.freezes_at = b"WITH checked"
-        self.send(first, "POST", "/cart/anvil", tenant)
-        eventually(lambda: not relay.is_thawed.is_set())
-        for number, connection in enumerate(waiting):
-            self.send(connection, "POST", f"/cart/rope-{number}", tenant)
-        fetch(f"{HOSTS['shop-2']}:7947", "/drain", "POST")
-        eventually(lambda: all(self.shops.metric(name, "ring_nodes") == 2 for name in HOSTS))
-        relay.freezes_at = None
-        relay.freeze(False)
-        self.assertEqual([self.read_response(connection)[0] for connection in waiting], [200] * 9)
-        self.assertEqual(database.query("SELECT count(*) FROM cart_items WHERE writer <> 'shop-2'"), "9")
+    def test_the_new_owner_shows_a_write_that_has_ended_after_the_cart_moved(self):
+        relay, tenant = self.relay_the_queries_of("shop-2"), self.tenant_of("shop-2")
+        with self.write_held_back(relay, tenant, "/cart/anvil"):
+            self.drain("shop-2")
+            self.assertEqual(self.version_of(tenant), 0)
+        self.assertEqual(self.version_of(tenant), 1)
 
-    def test_more_streams_than_may_wait_for_a_cart_fail_no_request_and_stay_open(self):
-        tenant, connection = self.tenant_of("shop-2"), self.connect()
-        self.shops.before_each_update("PERFORM pg_sleep(0.1)")
-        streams = [self.stream("shop-2", tenant) for _ in range(1200)]
-        for stream in streams:
-            next(stream)
-        for version in range(1, 11):
-            self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, f"version {version}\n"))
-        for stream in streams:
-            self.assertIn(10, (cart["version"] for cart in stream))
+    def test_a_move_is_visible_in_both_carts_immediately_and_a_rejected_one_changes_nothing(self):
+        (giver, neighbor), remote = itertools.islice(self.shops.customers_of("shop-2"), 2), self.tenant_of("shop-3")
+        call = functools.partial(self.exchange, self.connect())
+        call("PUT", "/cart/anvil/6", giver)
+        self.shops.database.query("INSERT INTO carts VALUES ('full', 1);"
+                                  "INSERT INTO cart_items SELECT 'full', n, 1 FROM generate_series(1, 1000) n")
+        self.assertEqual(call("POST", "/cart/anvil", "full"), (409, "the cart is full\n"))
+        self.assertEqual(call("POST", "/cart/anvil/move/full", giver), (409, "the recipient's cart is full\n"))
+        self.assertEqual(call("POST", f"/cart/anvil/move/{giver}", giver)[0], 400)
+        self.assertEqual(call("POST", f"/cart/anvil/move/{remote}", giver, **{"X-If-Version": 0})[0], 412)
+        for count, recipient in itertools.product((1, 2, 3), (neighbor, remote)):
+            self.assertEqual(call("POST", f"/cart/anvil/move/{recipient}", giver)[0], 200)
+            self.assertRegex(call("GET", "/cart", recipient)[1], f"version {count} .*\n{count} anvil\n$")
+        for product in "anvil", "rope":
+            self.assertEqual(call("POST", f"/cart/{product}/move/{remote}", giver), (409, f"the cart has no {product}\n"))
+            self.assertRegex(call("GET", "/cart", giver)[1], "version 7 .*\n0 anvil\n$")
 
-    def test_after_a_proxys_error_a_read_is_retried_but_a_write_is_not(self):
-        tenant, statuses = self.tenant_of("shop-2"), {"GET": [502, 503, 504, 200], "PUT": [503, 200], "OPTIONS": [503]}
-        self.replace_with_a_fake("shop-2", lambda request: statuses[request.command].pop(0))
-        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
-        self.assertEqual(self.exchange(self.connect(), "PUT", "/cart/anvil/1", tenant)[0], 503)
-        eventually(lambda: "a proxy responded with 503" in self.shops.log("shop-1"))
+        version = self.make_stale(remote)
+        self.assertEqual(call("POST", f"/cart/anvil/move/{giver}", remote), (200, f"version {version + 1}\n"))
+        self.assertEqual(self.shops.anvils(), {giver: 1, neighbor: 3, remote: version - 1})
 
-    def test_a_timeout_is_not_retried_and_reports_the_owner_only_if_it_responds_to_nothing(self):
-        self.restart("shop-1", FORWARD_TIMEOUT_MS="500")
-        slow, hung, received = self.tenant_of("shop-2"), self.tenant_of("shop-3"), []
-        self.replace_with_a_fake("shop-2", lambda request: received.append(request.command) or (
-            404 if request.command == "OPTIONS" else time.sleep(PATIENCE)))
-        self.replace_with_a_fake("shop-3", lambda request: time.sleep(PATIENCE))
-        for tenant in slow, hung:
-            self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 503)
-        eventually(lambda: 'calls to member "shop-3"' in self.shops.log("shop-1"), lambda: self.shops.log("shop-1"))
-        self.assertNotIn('calls to member "shop-2"', self.shops.log("shop-1"))
-        self.assertCountEqual(received, ["GET", "OPTIONS"])
+    def test_opposite_moves_neither_deadlock_nor_lose_an_item(self):
+        pair = self.tenant_of("shop-2"), self.tenant_of("shop-3")
+        self.shops.before_each_update("PERFORM pg_sleep(0.01)")
+        for _ in range(10):
+            for tenant in pair:
+                self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant)[0], 200)
+            connections = self.connect(), self.connect()
+            for connection, giver, recipient in zip(connections, pair, reversed(pair)):
+                self.send(connection, "POST", f"/cart/anvil/move/{recipient}", giver)
+            self.assertEqual([self.read_response(connection)[0] for connection in connections], [200, 200])
+        self.assertEqual(self.shops.anvils(), dict.fromkeys(pair, 10))
+        self.assertEqual([self.version_of(tenant) for tenant in pair], [30, 30])
 
-    def test_a_read_that_has_waited_longer_than_the_retry_time_follows_its_key(self):
-        self.restart("shop-1", FORWARD_TIMEOUT_MS="3600000")
+    def test_a_timeout_is_not_retried_and_is_no_fault_of_an_owner_that_responds(self):
         tenant = self.tenant_of("shop-2")
+        self.restart("shop-2", FORWARD_TIMEOUT_MS="1000")
+        self.shops.wait_for_one_ring()
+        self.shops.before_each_update("PERFORM pg_sleep(4)")
+        self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant)[0], 504)
+        self.assertNotIn('calls to member "shop-2"', self.shops.log("shop-1"))
+        self.shops.stop("shop-2")  # Waits for its handlers.
+        self.assertEqual(self.shops.anvils()[tenant], 1)
 
-        def hold(request):
-            time.sleep(10.5)
-            self.shops.running["shop-2"].terminate()
-            time.sleep(PATIENCE)
-
-        self.replace_with_a_fake("shop-2", hold)
-        self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
-
-    def test_the_proxies_remove_the_forwarding_header_and_do_not_retry_a_write(self):
-        tenant, headers = self.tenant_of("shop-2"), []
-        self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else headers.append(request.headers["X-Forwarded-To-Owner"]))
-        write = "/cart/anvil/1", "PUT", {"X-Tenant": tenant, "X-Forwarded-To-Owner": "1"}
+    def test_the_proxies_do_not_retry_a_write(self):
+        tenant, writes = self.tenant_of("shop-2"), []
+        self.replace_with_a_fake("shop-2", lambda request: 204 if request.command == "GET" else writes.append(request.path))
+        write = "/cart/anvil/1", "PUT", {"X-Tenant": tenant}
         for kind in (Haproxy, Nginx) if all(map(is_installed, Nginx.needs)) else (Haproxy,):
             with kind([f"{HOSTS['shop-1']}:7947"], token="") as proxy:
                 eventually(lambda: fetch(proxy.address, "/cart", headers={"X-Tenant": tenant})[0] == 204, proxy.log)
                 # A worker of nginx that has no table yet responds with 502 too, but sends nothing.
-                eventually(lambda: self.assertEqual(fetch(proxy.address, *write)[0], 502) or headers)
-            self.assertEqual(headers, [None])
-            headers.clear()
+                eventually(lambda: self.assertEqual(fetch(proxy.address, *write)[0], 502) or writes)
+            self.assertEqual(writes, ["/cart/anvil/1"])
+            writes.clear()
 
     def test_a_member_serves_only_while_it_can_use_its_tables(self):
         shops, database, tenant = self.shops, self.shops.database, self.tenant_of("shop-2")
@@ -236,10 +253,7 @@ class Shop(unittest.TestCase):
         shops.wait_for_one_ring()
 
     def test_a_member_drains_while_its_database_proxy_is_frozen(self):
-        shops, tenant = self.shops, self.tenant_of("shop-2")
-        relay = Relay(shops, f"{shops.database.directory}/.s.PGSQL.5432")
-        self.restart("shop-2", DATABASE=shops.database.address_in("127.0.0.1", relay.port))
-        shops.wait_for_one_ring()
+        shops, tenant, relay = self.shops, self.tenant_of("shop-2"), self.relay_the_queries_of("shop-2")
         relay.freeze(True)
         eventually(lambda: shops.metric("shop-1", "ring_nodes") == 2)
         self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant), (200, "version 1\n"))
@@ -261,21 +275,18 @@ class Shop(unittest.TestCase):
         shops.wait_for_one_ring()
 
     def test_a_write_whose_outcome_is_unknown_is_not_retried_and_a_failed_write_leaves_nothing_in_memory(self):
-        database = self.shops.database
-        relay = Relay(self.shops, f"{database.directory}/.s.PGSQL.5432")
-        self.restart("shop-2", DATABASE=database.address_in("127.0.0.1", relay.port))
-        tenant, connection = self.tenant_of("shop-2"), self.connect()
-        relay.freezes_at = b"WITH checked"
-        self.send(connection, "POST", "/cart/anvil", tenant)
-        eventually(lambda: not relay.is_thawed.is_set())
-        relay.freezes_at, relay.drops_next_response = None, True
-        relay.freeze(False)
-        self.assertEqual(self.read_response(connection)[0], 503)
-        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
+        relay = self.relay_the_queries_of("shop-2")
+        tenant, recipient, connection = self.tenant_of("shop-2"), self.tenant_of("shop-3"), self.connect()
+        self.exchange(connection, "PUT", "/cart/anvil/1", tenant)
+        relay.disconnects_at = b"INSERT 0 1"  # The response to a write that has been committed.
+        self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant)[0], 503)
+        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 2 .*\n2 anvil\n")
+        self.assertEqual(self.exchange(connection, "POST", f"/cart/anvil/move/{recipient}", tenant)[0], 503)
+        self.assertEqual(self.version_of(recipient), 1)
 
-        database.query("ALTER TABLE cart_items ADD CHECK (quantity < 2)")
+        self.shops.database.query("ALTER TABLE cart_items ADD CHECK (quantity < 2)")
         self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (503, "the database request failed\n"))
-        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 1 .*\n1 anvil\n")
+        self.assertRegex(self.exchange(connection, "GET", "/cart", tenant)[1], "version 3 .*\n1 anvil\n")
 
     def test_a_request_fails_if_its_commit_waits_for_a_standby_that_is_gone(self):
         tenant = self.tenant_of("shop-1")
@@ -293,57 +304,34 @@ class Shop(unittest.TestCase):
         self.shops.running["shop-2"].wait()
         self.assertEqual(self.exchange(connection, "POST", "/cart/anvil", tenant), (200, "version 2\n"))
 
-    def test_if_the_owner_hangs_its_streams_close_and_reads_are_retried_but_writes_are_not(self):
+    def test_if_the_owner_is_paused_reads_are_retried_but_writes_are_not(self):
         tenant, owner, posts = self.tenant_of("shop-2"), self.shops.running["shop-2"], [self.connect() for _ in range(5)]
-        next(forwarded := self.stream("shop-1", tenant))
         freeze(owner, True)
-        for connection in posts:  # More requests than shop-1 has threads.
+        for connection in posts:
             self.send(connection, "POST", "/cart/anvil", tenant)
         self.assertEqual(self.exchange(self.connect(), "GET", "/cart", tenant)[0], 200)
-        moved_at = time.monotonic()
-        list(forwarded)
-        self.assertLess(time.monotonic() - moved_at, 8, "only the forwarder's timeout has closed the stream")
         owner.kill()
         statuses = [self.read_response(connection)[0] for connection in posts]
-        self.assertEqual(statuses[0], 503)
-        eventually(lambda: self.shops.metric("shop-1", 'routed_calls_total{outcome="failed"}') == statuses.count(503))
+        self.assertEqual(statuses[0], 502)
+        eventually(lambda: self.shops.metric("shop-1", 'routed_calls_total{outcome="failed"}') == statuses.count(502))
         self.assertEqual(self.shops.anvils()[tenant], statuses.count(200))
 
-    def test_a_stream_sends_a_write_before_the_next_heartbeat_and_closes_when_its_key_moves(self):
-        tenant, connection = self.tenant_of("shop-2"), self.connect()
-        streams, quantities = [self.stream(name, tenant) for name in ("shop-1", "shop-2")], itertools.count(1)
-
-        def is_prompt():
-            began, quantity = time.monotonic(), next(quantities)
-            self.exchange(connection, "PUT", f"/cart/anvil/{quantity}", tenant)
-            for stream in streams:
-                self.assertIn({"version": quantity, "items": {"anvil": quantity}}, stream)
-            return time.monotonic() < began + 1
-
-        eventually(lambda: all(is_prompt() for _ in range(4)))
-        self.assertEqual(fetch(f"{HOSTS['shop-2']}:7947", "/drain", "POST")[0], 200)
-        for stream in streams:
-            list(stream)
-        self.assertEqual(self.exchange(self.connect("shop-2"), "GET", "/cart/events", tenant, **{"X-Forwarded-To-Owner": "1"}), (200, ""))
-
-    def test_an_open_stream_sends_another_members_write_after_a_pause_and_after_the_expiry(self):
+    def test_a_read_shows_another_members_write_after_a_pause_and_after_the_expiry(self):
         tenant = self.tenant_of("shop-2")
-        next(stream := self.stream("shop-2", tenant))
         freeze(self.shops.running["shop-2"], True)
         eventually(lambda: self.shops.metric("shop-3", "ring_nodes") == 2)
-        self.add_behind_the_owner(tenant)
+        self.exchange(self.connect("shop-3"), "POST", "/cart/anvil", tenant)
         freeze(self.shops.running["shop-2"], False)
-        self.assertIn(1, (cart["version"] for cart in stream))
+        eventually(lambda: "shop-2 has version 1 " in self.exchange(self.connect(), "GET", "/cart", tenant)[1])
 
         self.restart("shop-2", CART_EXPIRY_MS="500")
         self.shops.wait_for_one_ring()
-        next(stream := self.stream("shop-2", tenant))
         for _ in range(3):  # The token's settling explains at most one reload.
-            self.assertIn(self.add_behind_the_owner(tenant), (cart["version"] for cart in stream))
+            version = self.add_behind_the_owner(tenant)
+            eventually(lambda: self.version_of(tenant) == version)
 
-    def test_a_stopping_member_sends_connection_close_and_closes_idle_connections_and_streams(self):
+    def test_a_stopping_member_sends_connection_close_and_closes_idle_connections(self):
         tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()
-        next(stream := self.stream("shop-1", tenant))
         busy.auto_open = False
         self.shops.running["shop-1"].terminate()
         for added in itertools.count(1):
@@ -351,7 +339,6 @@ class Shop(unittest.TestCase):
             if busy.sock is None:  # The response had "Connection: close".
                 break
             time.sleep(0.01)
-        list(stream)
         self.assertEqual(idle.sock.recv(1), b"")
         self.assertEqual(self.shops.running["shop-1"].wait(PATIENCE), 0)
         self.assertIn(f"\n{added} anvil\n", self.exchange(self.connect("shop-3"), "GET", "/cart", tenant)[1])

@@ -50,7 +50,7 @@ class Shops(Processes):
         self.program, self.hosts, self.variables, self.running = os.path.abspath(program), hosts, variables, {}
         self.ips = {name: host.ip for name, host in hosts.items()} if hosts else HOSTS
         self.database = Postgres(self, *database_settings)
-        self.database.query((EXAMPLES / "services/schema.sql").read_text())
+        self.database.query((EXAMPLES / "services/shop/schema.sql").read_text())
 
     def spawn(self, name, **variables):
         words = self.hosts[name].inside(self.program) if self.hosts else [self.program]

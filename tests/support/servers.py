@@ -106,6 +106,7 @@ class Relay:
         self.server, self.is_thawed = server, threading.Event()
         self.drops_next_response = False  # If set, the connection is closed in place of that response.
         self.freezes_at = None  # If set, the relay freezes when it receives these bytes, and holds them back.
+        self.disconnects_at = None  # If set, a connection is closed in place of whatever contains these bytes.
         self.delays_at = None  # If set, whatever contains these bytes is delayed by 10 ms.
         self.is_thawed.set()
         listener = cleanup.enter_context(socket.create_server(at))
@@ -135,6 +136,8 @@ class Relay:
                 self.is_thawed.wait()
                 if is_response and self.drops_next_response:
                     self.drops_next_response = False
+                    break
+                if self.disconnects_at is not None and self.disconnects_at in data:
                     break
                 sink.sendall(data)
             sink.shutdown(socket.SHUT_RDWR)
