@@ -20,7 +20,7 @@
 // callback. An exception from a callback reaches the caller if it runs inside the call, and is
 // otherwise logged.
 //
-// A state_map has no thread, so <lifering/state_map.hpp> has its own rules for callbacks.
+// state_map::lock() has its own rules for callbacks; see <lifering/state_map.hpp>.
 #pragma once
 
 #include <lifering/detail/config.hpp>

@@ -55,7 +55,7 @@ follow_page(grpc grpc_greeter grpc_greet)
 follow_page(shop shop)
 
 # Every example that runs a server shuts down gracefully on SIGTERM.
-foreach(program IN ITEMS greeter grpc_greeter route_tenants shop tenant_service user_cache)
+foreach(program IN ITEMS greeter grpc_greeter route_http route_tenants shop tenant_service user_cache)
   if(TARGET ${program} AND TARGET lifering-agent)
     lifering_add_test(guide.graceful_shutdown_of_${program}
       COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/shutdown_test.py $<TARGET_FILE_DIR:${program}> ${program}
@@ -64,7 +64,11 @@ foreach(program IN ITEMS greeter grpc_greeter route_tenants shop tenant_service 
   endif()
 endforeach()
 
-lifering_add_test(guide.readme_example COMMAND route_request LABELS long
+if(TARGET route_http)
+  lifering_add_test(guide.readme_router COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/route_http_test.py $<TARGET_FILE:route_http>
+    LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endif()
+lifering_add_test(guide.route_request COMMAND route_request LABELS long
   PROPERTIES PASS_REGULAR_EXPRESSION "rejected, since the key has no owner.*served user:42.*left")
 
 # The program at the top of cluster.hpp runs on loopback, and ends in three ways.

@@ -11,6 +11,7 @@ COMPONENTS = {
     "client": ["lib/components/client", "include/lifering/ring_client*"],
     "testing": ["lib/components/testing", "include/lifering/testing*"],
     "compat": ["lib/components/compat", "include/lifering/compat*"],
+    "http": ["lib/components/http", "include/lifering/http*"],
     "grpc": ["include/lifering/grpc*", "include/lifering/detail/grpc*"],
     "Command-line tools": ["lib/programs"],
     "lifering": ["lib", "include"],  # Whatever is left.

@@ -88,7 +88,7 @@ class LIFERING_API monitor {
   // Failures.
 
   /// Counts a routed call in the metric `routed_calls`. Gossip can't tell whether your service's
-  /// port works, so call this once for each call if you forward calls yourself. grpc_router does.
+  /// port works, so call this once for each call if you forward calls yourself. The routers do.
   ///
   /// With `failed`, pass `peer` only if you can't reach that member, and describe the cause in
   /// `error`, of which 256 bytes are kept. `lifering status` and the log then report the fault. It

@@ -48,11 +48,12 @@ std::string routed_calls::describe_faults() const {
 
 void routed_calls::add_metrics(std::vector<metric>& all) const {
   for (std::size_t i = 0; i < counts_.size(); ++i) {
-    all.push_back({.name = "routed_calls",
-                   .help = "Total number of client calls routed by the gRPC adapter or the "
-                           "application, by outcome: local, forwarded, retried or failed.",
-                   .labels = {{"outcome", std::string(to_string(static_cast<call_outcome>(i)))}},
-                   .value = static_cast<double>(counts_[i].load(std::memory_order_relaxed))});
+    all.push_back(
+        {.name = "routed_calls",
+         .help = "Total number of client calls routed by the HTTP router, the gRPC router or the "
+                 "application, by outcome: local, forwarded, retried or failed.",
+         .labels = {{"outcome", std::string(to_string(static_cast<call_outcome>(i)))}},
+         .value = static_cast<double>(counts_[i].load(std::memory_order_relaxed))});
   }
 }
 
