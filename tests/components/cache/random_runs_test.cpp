@@ -339,15 +339,15 @@ class loading_run {
       rng& random = run.random_;
       const milliseconds time = run.step_ * one_of(random, {0, 1, 2, load_steps, load_steps});
       for (const detail::load& each : next.loads) {
-        run.trace_.add(id, next.id, each.id, each.key, each.began.count(), each.has_lock,
-                       each.is_refresh);
-        text_result loaded = run.any_value();
-        if (random.chance(1, 10)) loaded = lifering::failure(errc::not_found, "none");
+        run.trace_.add(id, next.id, each.id, each.key, each.began.count(), each.has_lock(),
+                       each.kind == detail::load_kind::refresh);
+        detail::load_outcome loaded = detail::loaded_value{run.any_value()};
+        if (random.chance(1, 10)) loaded->value.reset();
         if (random.chance(failures_per_four, 4))
           loaded = lifering::failure(errc::unreachable, "down");
-        run.after(time, [this, each, outcome = std::move(loaded), expiry = run.any_expiry()] {
-          machine.on_loaded(each, outcome, expiry);
-        });
+        if (const auto expiry = run.any_expiry(); loaded) loaded->expiry = expiry;
+        run.after(time,
+                  [this, each, outcome = std::move(loaded)] { machine.on_loaded(each, outcome); });
       }
       run.after(time, [this, call = next.id] { machine.on_call_returned(call); });
     }
@@ -362,8 +362,8 @@ class loading_run {
     detail::load_id near_version(const std::string& key) override {
       return near.contains(key) ? near.at(key).first : 0;
     }
-    std::optional<text_result> near_value(const std::string& key,
-                                          detail::load_id version) override {
+    std::optional<detail::loaded_value> near_value(const std::string& key,
+                                                   detail::load_id version) override {
       if (run.random_.chance(1, 4)) near.erase(key);
       if (!near.contains(key) || near.at(key).first != version) return std::nullopt;
       return near.at(key).second;
@@ -371,7 +371,7 @@ class loading_run {
     void store_near_entry(const std::string& key, const detail::record& copy) override {
       run.trace_.add(key, copy.version, copy.refresh_at.count(), copy.served_until.count(),
                      copy.stale_until.count());
-      near.insert_or_assign(key, std::pair{copy.version, copy.to_result()});
+      near.insert_or_assign(key, std::pair{copy.version, copy.to_loaded()});
     }
     std::size_t waiting_callers() override { return callers.size(); }
     detail::node_id own_id() override { return has_left ? 0 : id; }
@@ -383,7 +383,7 @@ class loading_run {
     loading_run& run;
     const detail::node_id id;
     single_flight machine;
-    std::map<std::string, std::pair<detail::load_id, text_result>> near;
+    std::map<std::string, std::pair<detail::load_id, detail::loaded_value>> near;
     std::set<single_flight::caller_id> callers;
     bool has_left = false;
     int load_steps = 0;  ///< How long a slow load takes.
@@ -398,7 +398,7 @@ class loading_run {
   std::optional<milliseconds> any_expiry() {
     return random_.chance(1, 6) ? std::optional(some(random_, 3, 10 * step_)) : std::nullopt;
   }
-  text_result any_value() {
+  std::string any_value() {
     std::string made = std::to_string(++last_value_);
     made.resize(has_large_values_ ? 1 << 20
                                   : one_of(random_, {6U, 6U, 6U, 1023U, 1024U, 2000U, 16'384U}));
@@ -447,13 +447,13 @@ class loading_run {
       for (int i = 0; i < 3; ++i)
         random_.chance(1, 6) ? at.machine.refresh(any_key(), batch) : get(at, any_key(), batch);
     } else if (action == 3) {
-      at.machine.get(key, now, now, 0);
+      at.machine.prefetch(key);
     } else if (action == 4) {
       at.machine.refresh(key);
     } else if (action <= 6) {
       at.machine.cancel(key, last_caller_ - random_.below(2));
     } else if (action == 7) {
-      const text_result value = any_value();
+      const std::string value = any_value();
       store_.write(
           0, key,
           cache_store::set(detail::record::of(value, last_value_, any_expiry(), settings_)));

@@ -116,7 +116,7 @@ class simulated_cache {
  private:
   struct near_copy {
     load_id version = 0;
-    outcome value = std::string();
+    detail::loaded_value value{};
     detail::instant served_until{};
   };
 
@@ -164,12 +164,15 @@ class simulated_cache {
       for (const auto& each : next.loads) {
         ++all.loads;
         ++all.loads_at[index];
-        outcome row = std::to_string(all.rows_[each.key]);
-        row->resize(all.value_size, ' ');
+        detail::load_outcome row = detail::loaded_value{std::to_string(all.rows_[each.key])};
+        row->value->resize(all.value_size, ' ');
         if (all.database_is_down || fault == loader_fault::fails ||
             fault == loader_fault::times_out)
           row = lifering::failure(std::errc::io_error, "down");
-        after(time, [this, each, row] { machine.on_loaded(each, row, all.expiry); });
+        after(time, [this, each, row]() mutable {
+          if (row) row->expiry = all.expiry;
+          machine.on_loaded(each, row);
+        });
       }
       after(time, [this, id = next.id] { machine.on_call_returned(id); });
     }
@@ -184,12 +187,13 @@ class simulated_cache {
     }
     void count_failed_load() override { all.world.trace.add(index); }
     load_id near_version(const std::string& key) override { return near[key].version; }
-    std::optional<outcome> near_value(const std::string& key, load_id version) override {
+    std::optional<detail::loaded_value> near_value(const std::string& key,
+                                                   load_id version) override {
       return near[key].version == version ? std::optional(near[key].value) : std::nullopt;
     }
     void store_near_entry(const std::string& key,
                           const lifering::cache_detail::record& copy) override {
-      near[key] = {copy.version, copy.to_result(), copy.served_until};
+      near[key] = {copy.version, copy.to_loaded(), copy.served_until};
     }
     std::size_t waiting_callers() override { return callers; }
     detail::node_id own_id() override { return node().group().self(); }
@@ -227,7 +231,7 @@ class simulated_cache {
     member& at = member_at(index);
     const detail::instant now = at.clock();
     if (const near_copy& copy = at.near[key]; now < copy.served_until) {
-      made->got = copy.value;
+      made->got = to_get_result(copy.value);
       return made;
     }
     ++at.callers;

@@ -11,10 +11,9 @@ namespace lifering {
 namespace cache_detail {
 namespace {
 
-/// Converts a loader's result into the value, errc::not_found, or std::errc::value_too_large.
-result<std::string> outcome_of(std::optional<std::string> value) {
-  if (!value) return record{}.to_result();
-  if (value->size() <= max_cached_size) return *std::move(value);
+/// Returns std::errc::value_too_large for a value that can't be cached.
+result<> check_size(const std::optional<std::string>& value) {
+  if (!value || value->size() <= max_cached_size) return {};
   const std::string explanation = "value is too large: " + std::to_string(value->size()) +
                                   " bytes, but the limit is " + std::to_string(max_cached_size);
   return failure(std::errc::value_too_large, explanation);
@@ -73,10 +72,9 @@ async_detail::request<result<>> change_request(cache_driver& driver, shard_reque
 async_detail::request<result<>> set_request(cache_driver& driver, std::string_view key,
                                             const loaded& value) {
   if (result<> valid = driver.check_key(key); !valid) return failed_request(std::move(valid));
-  const result<std::string> outcome = outcome_of(value.value);
-  if (is_failure(outcome))
-    return failed_request(failure(errc::message_too_large, outcome.message()));
-  const record next = record::of(outcome, random_number() | 1, value.expiry, driver.settings());
+  if (const result<> fits = check_size(value.value); !fits)
+    return failed_request(failure(errc::message_too_large, fits.message()));
+  const record next = record::of(value.value, random_number() | 1, value.expiry, driver.settings());
   return change_request(
       driver,
       {.kind = operation::write, .key = driver.stored_key(key), .body = cache_store::set(next)});
@@ -122,10 +120,12 @@ const std::string& pending_load::key() const noexcept {
 }
 
 void pending_load::finish(loaded outcome) const {
-  state_->end(outcome_of(std::move(outcome.value)), outcome.expiry);
+  if (const result<> fits = check_size(outcome.value); !fits) return state_->end(failure(fits));
+  state_->end(loaded_value{std::move(outcome.value), outcome.expiry});
 }
 
 void pending_load::fail(std::string message, std::error_code error) const {
+  if (error == errc::not_found) return finish(std::nullopt);
   state_->end(failure(error, std::move(message)));
 }
 

@@ -46,8 +46,8 @@ load_state::~load_state() {
                 "the loader destroyed a pending_load without calling finish() or fail()"));
 }
 
-void load_state::end(result<std::string> outcome, std::optional<milliseconds> expiry) {
-  if (!ended.exchange(true)) cache->on_loaded(queued, std::move(outcome), expiry);
+void load_state::end(load_outcome outcome) {
+  if (!ended.exchange(true)) cache->on_loaded(queued, std::move(outcome));
 }
 
 cache_driver::cache_driver(cache_host& host, const std::string& name, load_function loader,
@@ -132,18 +132,18 @@ result<> cache_driver::check_key(std::string_view key) const {
 // Looks for the key among the entries that this member owns, or else in the near cache. It also
 // enables lock-free reading of the key's shard where that is safe, so that try_hit() works next
 // time.
-std::optional<result<std::string>> cache_driver::find_under_lock(const std::string& key,
-                                                                 local_lookup& into) {
+std::optional<loaded_value> cache_driver::find_under_lock(const std::string& key,
+                                                          local_lookup& into) {
   if (const auto response = node().try_read(key, cache_store::lookup(0))) {
     const record own = record::decode(*response, {});
     if (own.wants_refresh({})) into.to_refresh.push_back(key);
-    return own.is_servable({}) ? std::optional(own.to_result()) : std::nullopt;
+    return own.is_servable({}) ? std::optional(own.to_loaded()) : std::nullopt;
   }
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near_cache.find_record(shard_of(key), key);
   if (!copy.is_servable(host_.near_cache.time())) return std::nullopt;
   host_.near_cache.gate().open(shard_of(key), forever);
-  return copy.to_result();
+  return copy.to_loaded();
 }
 
 void cache_driver::look_up_key(std::string_view key, local_lookup& into) {
@@ -152,7 +152,7 @@ void cache_driver::look_up_key(std::string_view key, local_lookup& into) {
   std::string stored = stored_key(key);
   if (auto found = find_under_lock(stored, into)) {
     ++hits_.local();
-    value = *std::move(found);
+    value = to_get_result(*std::move(found));
   } else {
     into.missing.push_back({into.values.size() - 1, std::move(stored)});
   }
@@ -210,8 +210,13 @@ void cache_driver::begin_fetches(const std::shared_ptr<waiting_call>& call, inst
   }
   const single_flight::batch_id batch = batches_ ? single_flight_.new_batch() : 0;
   single_flight::caller_id id = call->first_caller;
-  for (const auto& each : call->keys.missing)
-    single_flight_.get(each.stored, began, deadline, call->done ? id++ : 0, batch);
+  for (const auto& each : call->keys.missing) {
+    if (call->done) {
+      single_flight_.get(each.stored, began, deadline, id++, batch);
+    } else {
+      single_flight_.prefetch(each.stored, batch);
+    }
+  }
   for (const std::string& key : call->keys.to_refresh)
     single_flight_.refresh(key, batch);
 }
@@ -251,10 +256,9 @@ void cache_driver::end_change(const completion_ptr<result<>>& done, const result
   if (changes_.erase(done) != 0) done->complete(outcome);
 }
 
-void cache_driver::on_loaded(const load& ended, result<std::string> outcome,
-                             std::optional<milliseconds> expiry) {
-  post([this, ended, outcome = std::move(outcome), expiry]() mutable {
-    single_flight_.on_loaded(ended, std::move(outcome), expiry);
+void cache_driver::on_loaded(const load& ended, load_outcome outcome) {
+  post([this, ended, outcome = std::move(outcome)]() mutable {
+    single_flight_.on_loaded(ended, std::move(outcome));
   });
 }
 
@@ -343,11 +347,10 @@ load_id cache_driver::near_version(const std::string& key) {
   return copy.value.size() >= min_revalidated_size ? copy.version : 0;
 }
 
-std::optional<result<std::string>> cache_driver::near_value(const std::string& key,
-                                                            load_id version) {
+std::optional<loaded_value> cache_driver::near_value(const std::string& key, load_id version) {
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near_cache.find_record(shard_of(key), key);
-  return copy.version == version ? std::optional(copy.to_result()) : std::nullopt;
+  return copy.version == version ? std::optional(copy.to_loaded()) : std::nullopt;
 }
 
 void cache_driver::store_near_entry(const std::string& key, const record& copy) {

@@ -55,7 +55,7 @@ struct cache_host {
 struct load_state {
   ~load_state();
   /// Passes the load's outcome to the cache. Only the first call has an effect.
-  void end(result<std::string> outcome, std::optional<milliseconds> expiry = {});
+  void end(load_outcome outcome);
 
   const std::shared_ptr<cache_driver> cache;
   const load queued;      ///< The load as single_flight has queued it.
@@ -129,8 +129,7 @@ class cache_driver final : single_flight::effects,
   /// Executes a write or an erasure at the key's owner. An erasure without a key clears the whole
   /// cache.
   void submit_change(shard_request request, completion_ptr<result<>> done);
-  void on_loaded(const load& ended, result<std::string> outcome,
-                 std::optional<milliseconds> expiry);
+  void on_loaded(const load& ended, load_outcome outcome);
 
   cache_stats stats() const;
   const cache_options& settings() const { return settings_; }
@@ -145,7 +144,7 @@ class cache_driver final : single_flight::effects,
   void complete_get(single_flight::caller_id to, result<std::string> outcome, bool is_hit) override;
   void count_failed_load() override { ++load_failures_; }
   load_id near_version(const std::string& key) override;
-  std::optional<result<std::string>> near_value(const std::string& key, load_id version) override;
+  std::optional<loaded_value> near_value(const std::string& key, load_id version) override;
   void store_near_entry(const std::string& key, const record& copy) override;
   std::size_t waiting_callers() override { return host_.callers; }
   node_id own_id() override { return node().own_id(); }
@@ -171,7 +170,7 @@ class cache_driver final : single_flight::effects,
   /// Completes a set(), remove() or clear(), unless stop() has already done so.
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
   /// Looks for the key among the entries that this member owns, and then in the near cache.
-  std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
+  std::optional<loaded_value> find_under_lock(const std::string& key, local_lookup& into);
   shard_id shard_of(std::string_view key) const {
     return cache_detail::shard_of(key, node().settings());
   }

@@ -19,16 +19,20 @@
 
 namespace lifering::cache_detail {
 
+enum class load_kind : std::uint8_t {
+  locked,   ///< Loads a missing key under the key's cluster-wide load lock.
+  refresh,  ///< Renews a cached value under the load lock. No caller waits for it.
+  fallback  ///< Has no lock, so its value is only for this member, and isn't stored at the owner.
+};
+
 /// One attempt to get a key's value from the application's loader function.
 struct load {
+  bool has_lock() const { return kind != load_kind::fallback; }
+
   load_id id = 0;
   std::string key{};
   instant began{};
-  /// Whether we hold the key's cluster-wide load lock. Otherwise the value is only for this
-  /// member's callers, and isn't stored at the key's owner.
-  bool has_lock = false;
-  /// The load renews a cached value in the background, so no caller waits for it.
-  bool is_refresh = false;
+  load_kind kind = load_kind::fallback;
   instant called_at = forever;  ///< When it left the queue, and was passed to the loader.
 };
 

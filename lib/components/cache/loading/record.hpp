@@ -26,6 +26,14 @@ inline constexpr std::size_t min_revalidated_size = 1024;
 /// request.
 inline constexpr std::size_t max_cached_size = max_value_size - 8192;
 
+/// What a successful load has found, like the public type `loaded`.
+struct loaded_value {
+  std::optional<std::string> value{};    ///< Absent for "not found".
+  std::optional<milliseconds> expiry{};  ///< The lifetime, if the loader has chosen one.
+};
+/// How a load has ended. Every error is a failure of the load, whatever its code.
+using load_outcome = result<loaded_value>;
+
 /// The right of one cache node to load a key, until the deadline.
 struct load_lock {
   load_id id = 0;
@@ -60,15 +68,15 @@ struct record {
   std::string encode(instant base, std::string bytes = {}) const;
   /// The inverse of encode(). It never fails: empty or damaged bytes also yield some record.
   static record decode(std::string_view bytes, instant base);
-  /// Makes the record for the outcome of a load or a set(), which is a value or errc::not_found.
+  /// Makes the record for the outcome of a load or a set(), which is a value or "not found".
   /// The expiry times in the result are relative to now, as if the current time were 0.
-  static record of(const result<std::string>& outcome, load_id version,
+  static record of(std::optional<std::string_view> value, load_id version,
                    std::optional<milliseconds> expiry, const cache_options& settings);
 
   /// Whether the record holds a value or a "not found", even an expired one.
   bool has_result() const { return content != kind::nothing; }
-  /// The value, or errc::not_found.
-  result<std::string> to_result() const;
+  /// A copy of the value, or "not found".
+  loaded_value to_loaded() const;
   /// Whether the record has a value or a "not found" that hasn't expired.
   bool is_servable(instant now) const { return has_result() && now < served_until; }
   /// Whether some member is loading the key, as an unexpired load lock shows.
@@ -96,11 +104,8 @@ struct record {
   std::optional<load_failure> failure{};
 };
 
-/// Whether a load's outcome is neither a value nor errc::not_found.
-template <class Value>
-bool is_failure(const result<Value>& outcome) {
-  return !outcome && outcome.error() != errc::not_found;
-}
+/// What cache::get() returns for this outcome: the value, errc::not_found, or the load's error.
+result<std::string> to_get_result(load_outcome outcome);
 
 /// The value, or no bytes after an error. No bytes decode to an empty record.
 inline std::string_view bytes_of(const result<std::string>& outcome) {

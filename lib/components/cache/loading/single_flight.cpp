@@ -47,28 +47,36 @@ shard_request lock_request(const std::string& key, std::string body) {
 
 void single_flight::get(const std::string& key, instant began, instant deadline, caller_id caller,
                         batch_id batch) {
-  if (stopped_ || (fetches_.size() >= max_fetches_ && !fetches_.contains(key))) {
+  key_fetch* fetch = find_or_begin_fetch(key, batch);
+  if (fetch == nullptr) {
     const auto rejection = stopped_ ? failure(errc::stopped, "the cache is shutting down")
                                     : failure(errc::busy,
                                               "too many keys are being loaded concurrently; retry "
                                               "later or increase max_requests");
-    if (caller != 0) output_.complete_get(caller, rejection, false);
-    return;
+    return output_.complete_get(caller, rejection, false);
   }
+  const instant fallback_at = began + (deadline - began) / 2;
+  fetch->callers.push_back({began, deadline, fallback_at, caller});
+  fetch->check_callers_at = std::min(fetch->check_callers_at, fallback_at);
+  set_alarm(*fetch);
+  revalidate_stale_result(*fetch);
+}
+
+void single_flight::prefetch(const std::string& key, batch_id batch) {
+  if (key_fetch* fetch = find_or_begin_fetch(key, batch)) fetch->is_prefetch = true;
+}
+
+single_flight::key_fetch* single_flight::find_or_begin_fetch(const std::string& key,
+                                                             batch_id batch) {
+  if (stopped_ || (fetches_.size() >= max_fetches_ && !fetches_.contains(key))) return nullptr;
   const auto [found, is_new] = fetches_.try_emplace(key);
   key_fetch& fetch = found->second;
-  fetch.key = &found->first;
-  fetch.is_prefetch = fetch.is_prefetch || caller == 0;
-  if (caller != 0) {
-    const instant fallback_at = began + (deadline - began) / 2;
-    fetch.callers.push_back({began, deadline, fallback_at, caller});
-    fetch.check_callers_at = std::min(fetch.check_callers_at, fallback_at);
-    set_alarm(fetch);
-    revalidate_stale_result(fetch);
+  if (is_new) {
+    fetch.key = &found->first;
+    fetch.batch = batch;
+    begin_attempt(fetch);
   }
-  if (!is_new) return;
-  fetch.batch = batch;
-  begin_attempt(fetch);
+  return &fetch;
 }
 
 void single_flight::cancel(const std::string& key, caller_id caller) {
@@ -90,22 +98,23 @@ void single_flight::on_changed(const result<>& response, std::function<void()> d
 // may have replaced that result since our last lookup. So when a new caller arrives, this queries
 // the key's owner again, and drops the result if the owner has another version.
 void single_flight::revalidate_stale_result(key_fetch& fetch) {
-  if (!fetch.stale || fetch.callers.empty() ||
-      is_recent_for(fetch.stale->current_at, fetch.callers.back()) ||
-      std::exchange(fetch.stale->is_being_checked, true)) {
+  if (!fetch.attempt.stale || fetch.callers.empty() ||
+      is_recent_for(fetch.attempt.stale->current_at, fetch.callers.back()) ||
+      std::exchange(fetch.attempt.stale->is_being_checked, true)) {
     return;
   }
   const auto then = [this, key = *fetch.key,
                      requested_at = now_](const result<std::string>& response) {
     key_fetch* waiting = find_or_null(fetches_, key);
-    if (waiting == nullptr || !waiting->stale) return;
-    if (record::decode(bytes_of(response), requested_at).version != waiting->seen_version)
-      return waiting->stale.reset();
-    waiting->stale->current_at = std::max(waiting->stale->current_at, requested_at);
-    waiting->stale->is_being_checked = false;
+    if (waiting == nullptr || !waiting->attempt.stale) return;
+    if (record::decode(bytes_of(response), requested_at).version != waiting->attempt.seen_version)
+      return waiting->attempt.stale.reset();
+    waiting->attempt.stale->current_at = std::max(waiting->attempt.stale->current_at, requested_at);
+    waiting->attempt.stale->is_being_checked = false;
     revalidate_stale_result(*waiting);
   };
-  output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, then);
+  output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.attempt.seen_version)},
+                 then);
 }
 
 // Whether a caller may get a result that was known to be up to date at `current_at`. A set() or
@@ -116,12 +125,12 @@ bool single_flight::is_recent_for(instant current_at, const waiting_caller& wait
 }
 
 bool single_flight::has_fallback_load(const key_fetch& fetch, const waiting_caller& waiting) const {
-  return fetch.fallback_load != 0 && is_recent_for(fetch.fallback_began, waiting);
+  return fetch.fallback && is_recent_for(fetch.fallback->began, waiting);
 }
 
 bool single_flight::may_get_stale(const key_fetch& fetch, const waiting_caller& waiting) const {
-  return fetch.stale && now_ < fetch.stale->until &&
-         is_recent_for(fetch.stale->current_at, waiting);
+  return fetch.attempt.stale && now_ < fetch.attempt.stale->until &&
+         is_recent_for(fetch.attempt.stale->current_at, waiting);
 }
 
 void single_flight::hold_batch(batch_id id) {
@@ -143,7 +152,7 @@ void single_flight::call_loader_for_due_batches() {
 }
 
 void single_flight::begin_attempt(key_fetch& fetch) {
-  static_cast<attempt&>(fetch) = {.known_version = output_.near_version(*fetch.key)};
+  fetch.attempt = {.known_version = output_.near_version(*fetch.key)};
   hold_batch(fetch.batch);
   unsent_lookups_.push_back(*fetch.key);
 }
@@ -152,7 +161,7 @@ void single_flight::begin_attempt(key_fetch& fetch) {
 // complete only when all owners have responded, so a slow owner would delay all keys.
 void single_flight::send_lookups() {
   const auto request_for = [this](const std::string& key) {
-    return cache_store::lookup(fetches_.at(key).known_version);
+    return cache_store::lookup(fetches_.at(key).attempt.known_version);
   };
   if (unsent_lookups_.size() <= 1 || output_.own_id() == 0) {
     for (const std::string& key : unsent_lookups_) {
@@ -182,7 +191,7 @@ void single_flight::send_lookups() {
 void single_flight::on_looked_up(const std::string& key, const result<std::string>& response,
                                  instant requested_at) {
   key_fetch& fetch = fetches_.at(key);
-  const batch_id held_batch = fetch.has_waited ? 0 : fetch.batch;
+  const batch_id held_batch = fetch.attempt.has_waited ? 0 : fetch.batch;
   response ? on_record(fetch, record::decode(bytes_of(response), requested_at), requested_at)
            : fall_back(fetch);
   release_batch(held_batch);
@@ -192,23 +201,24 @@ void single_flight::on_looked_up(const std::string& key, const result<std::strin
 // `requested_at`.
 void single_flight::on_record(key_fetch& fetch, const record& seen, instant requested_at) {
   const std::string& key = *fetch.key;
-  const bool missed = fetch.missed;
-  const bool has_new_version = missed && seen.version != 0 && seen.version != fetch.seen_version;
-  const bool has_new_failure = missed && seen.failure && seen.failure->id != fetch.seen_failure;
+  fetch_attempt& attempt = fetch.attempt;
+  const bool missed = attempt.missed;
+  const bool has_new_version = missed && seen.version != 0 && seen.version != attempt.seen_version;
+  const bool has_new_failure = missed && seen.failure && seen.failure->id != attempt.seen_failure;
   if (seen.is_servable(requested_at) || (has_new_version && seen.has_result())) {
-    std::optional<result<std::string>> outcome = result_from(seen, fetch);
+    std::optional<loaded_value> outcome = result_from(seen, fetch);
     // We told the owner that we have a copy of this version, so the owner didn't send the value.
     // But our copy has been evicted meanwhile. Retry the lookup, and request the value this time.
     if (!outcome) {
-      fetch.known_version = 0;
-      if (!fetch.has_waited) hold_batch(fetch.batch);
+      attempt.known_version = 0;
+      if (!attempt.has_waited) hold_batch(fetch.batch);
       return unsent_lookups_.push_back(key);
     }
     const node_id self = output_.own_id();
     if (seen.is_servable(requested_at) && (self == 0 || output_.owner_of(key) != self))
       store_near_entry(key, *outcome, seen.version, requested_at + settings_.near_time);
     if (seen.wants_refresh(requested_at)) refresh(key, fetch.batch);
-    return end_attempt(key, requested_at, *std::move(outcome), !missed && fetch.fallback_load == 0);
+    return end_attempt(fetch, requested_at, *std::move(outcome), !missed && !fetch.fallback);
   }
   // A new version without a result means that the loaded value was too large for the owner's
   // store, so we load it ourselves.
@@ -216,48 +226,50 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
   // If two loads of this key have failed on other members, we stop waiting and load it ourselves.
   // Otherwise, while the database is down, each member would have to wait until all the others have
   // failed one after another.
-  if (has_new_failure && ++fetch.seen_failures == 2) return fall_back(fetch);
+  if (has_new_failure && ++attempt.seen_failures == 2) return fall_back(fetch);
 
-  std::optional<result<std::string>> stale;
+  std::optional<loaded_value> stale;
   if (seen.has_result() && requested_at < seen.stale_until) stale = result_from(seen, fetch);
-  fetch.stale.reset();
-  if (stale) fetch.stale = {*std::move(stale), requested_at, seen.stale_until};
-  fetch.missed = true;
-  fetch.known_version = fetch.seen_version = seen.version;
-  fetch.seen_failure = seen.failure ? seen.failure->id : 0;
+  attempt.stale.reset();
+  if (stale) attempt.stale = {*std::move(stale), requested_at, seen.stale_until};
+  attempt.missed = true;
+  attempt.known_version = attempt.seen_version = seen.version;
+  attempt.seen_failure = seen.failure ? seen.failure->id : 0;
 
   const bool waits = must_wait(fetch, seen, requested_at);
   if (stopped_ || (fetch.callers.empty() && (waits || !fetch.is_prefetch)))
-    return end_attempt(key, now_, std::string());
+    return retry_or_erase(fetch);
   if (waits) {
     // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
     // another member could pile up callers until `max_requests` is reached and new calls are
     // rejected.
     const bool has_many_callers = output_.waiting_callers() > fetches_.size() + max_fetches_ / 2;
-    if (has_many_callers && fetch.fallback_load == 0) begin_fallback_load(fetch);
+    if (has_many_callers && !fetch.fallback) begin_fallback_load(fetch);
     // The time of the next poll is rounded up to a multiple of the interval, so that the polls of
     // many keys coincide and can be sent in one request.
-    fetch.has_waited = true;
-    fetch.next_poll_at = (now_ / fetch.poll_interval + 1) * fetch.poll_interval;
-    fetch.poll_interval = std::min(2 * fetch.poll_interval, max_poll_interval);
+    attempt.has_waited = true;
+    fetch.next_poll_at = (now_ / attempt.poll_interval + 1) * attempt.poll_interval;
+    attempt.poll_interval = std::min(2 * attempt.poll_interval, max_poll_interval);
     return set_alarm(fetch);
   }
   // If our recent loads have failed slowly, we load without the lock, so that other members don't
   // wait for yet another slow failure. The exception is a key with an expired result. There we take
   // the lock, because only the lock's holder can report the failure that makes the owner serve the
   // expired result again.
-  if (slow_failures_ >= max_slow_failures && !fetch.stale) return fall_back(fetch);
-  acquire_lock(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
+  if (slow_failures_ >= max_slow_failures && !attempt.stale) return fall_back(fetch);
+  acquire_lock(key, attempt.known_version, seen.lock ? seen.lock->id : 0, load_kind::locked,
+               fetch.batch);
 }
 
 bool single_flight::must_wait(const key_fetch& fetch, const record& seen,
                               instant requested_at) const {
   if (seen.is_loading(requested_at) && !output_.was_removed(seen.lock->holder)) return true;
-  const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.seen_failure);
+  const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.attempt.seen_failure);
   if (backoff != backoff_until_.end() && now_ < backoff->second) return true;
   // While we waited for another member, we may have begun a local load without the lock. If that
   // load will serve all callers, we don't take the lock, which would start a second load.
-  return fetch.has_waited && std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
+  return fetch.attempt.has_waited &&
+         std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
            return has_fallback_load(fetch, each);
          });
 }
@@ -270,28 +282,25 @@ void single_flight::back_off_after(const load& failed) {
       now_ + 2 * std::min(now_ - failed.began, max_poll_interval) + backoff_margin;
 }
 
-// Returns the record's value or errc::not_found. If the owner has left the value out because we had
-// that version, this returns our own copy, or nothing if the copy has been evicted since.
-std::optional<result<std::string>> single_flight::result_from(const record& seen,
-                                                              key_fetch& fetch) {
-  if (!seen.omits_value) return seen.to_result();
-  if (fetch.stale && fetch.seen_version == seen.version)
-    return std::exchange(fetch.stale, std::nullopt).value().outcome;
+std::optional<loaded_value> single_flight::result_from(const record& seen, key_fetch& fetch) {
+  if (!seen.omits_value) return seen.to_loaded();
+  if (fetch.attempt.stale && fetch.attempt.seen_version == seen.version)
+    return std::exchange(fetch.attempt.stale, std::nullopt).value().found;
   return output_.near_value(*fetch.key, seen.version);
 }
 
 void single_flight::refresh(const std::string& key, batch_id batch) {
   if (stopped_ || refreshes_.size() >= max_fetches_ || !refreshes_.insert(key).second) return;
   const auto begin = [=, this] {
-    if (!stopped_) acquire_lock(key, output_.near_version(key), 0, true, batch);
+    if (!stopped_) acquire_lock(key, output_.near_version(key), 0, load_kind::refresh, batch);
   };
   if (!latest_load_failed_) return begin();
   delayed_tasks_.emplace(now_ + refresh_delay, begin);
 }
 
 void single_flight::acquire_lock(const std::string& key, load_id known_version, load_id replaced,
-                                 bool is_refresh, batch_id batch) {
-  const load next{++last_id_, key, {}, true, is_refresh};
+                                 load_kind kind, batch_id batch) {
+  const load next{++last_id_, key, {}, kind};
   const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
   hold_batch(batch);
   output_.submit(lock_request(key, cache_store::acquire(known_version, replaced, lock)),
@@ -306,14 +315,14 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
   const record seen = record::decode(bytes_of(response), requested_at);
   next.began = now_;
   if (seen.lock && seen.lock->id == next.id) {
-    if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
+    if (next.kind == load_kind::locked) fetches_.at(next.key).attempt.awaited = step::locked_load;
     return begin_load(next, batch);
   }
   // Our request for the lock has timed out, but the owner may still grant it later, even after a
   // remove() of the key. A value that we load now could then outlive that remove(), so we never
   // store it under that lock, and release the lock instead.
   if (response.error() == errc::timed_out) release_lock(next);
-  if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
+  if (next.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
   // We didn't get the lock. If the key now has a value, or another member is loading it, we
   // continue as after a lookup. Otherwise the request has failed or the owner had no room for the
@@ -326,15 +335,14 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
 // Stops querying the key's owner, and completes the callers from a fallback load: a local load
 // without the lock.
 void single_flight::fall_back(key_fetch& fetch) {
-  if (!fetch.is_wanted()) return end_attempt(*fetch.key, now_, std::string());
-  fetch.awaited = step::fallback_load;
-  if (fetch.fallback_load == 0) begin_fallback_load(fetch);
+  if (!fetch.is_wanted()) return retry_or_erase(fetch);
+  fetch.attempt.awaited = step::fallback_load;
+  if (!fetch.fallback) begin_fallback_load(fetch);
 }
 
 void single_flight::begin_fallback_load(key_fetch& fetch) {
-  fetch.fallback_load = ++last_id_;
-  fetch.fallback_began = now_;
-  begin_load({fetch.fallback_load, *fetch.key, now_}, fetch.batch);
+  fetch.fallback = {++last_id_, now_};
+  begin_load({fetch.fallback->id, *fetch.key, now_, load_kind::fallback}, fetch.batch);
 }
 
 void single_flight::begin_load(const load& next, batch_id batch) {
@@ -348,81 +356,89 @@ void single_flight::begin_load(const load& next, batch_id batch) {
 // Drops a queued load whose callers have all gone, since it would only delay the loads of other
 // callers. Returns whether it was dropped.
 bool single_flight::drop_if_unwanted(const load& queued) {
-  if (queued.is_refresh) return false;
-  if (queued.has_lock) {
+  if (queued.kind == load_kind::refresh) return false;
+  if (queued.has_lock()) {
     if (fetches_.at(queued.key).is_wanted()) return false;
     release_lock(queued);
-    end_attempt(queued.key, now_, std::string());
+    retry_or_erase(fetches_.at(queued.key));
   } else {
     // The fetch may be gone: another member's load may have served its callers meanwhile.
     const key_fetch* fetch = find_or_null(fetches_, queued.key);
     if (fetch != nullptr && fetch->is_wanted()) return false;
-    on_fallback_loaded(queued, now_, std::string());
+    on_fallback_dropped(queued);
   }
   loads_.take(queued.id);
   return true;
 }
 
-void single_flight::on_loaded(load ended, result<std::string> outcome,
-                              std::optional<milliseconds> expiry) {
-  const bool failed = is_failure(outcome);
+void single_flight::on_loaded(load ended, load_outcome outcome) {
+  const bool failed = !outcome;
   // A late success counts too. If the database's queue exceeds `load_timeout`, all members would
   // otherwise keep loading without locks, and their duplicate queries would keep the queue long.
   if (!failed) slow_failures_ = 0;
   if (!loads_.take(ended.id)) {
     // We had given this load up as overdue. The owner still accepts its value if no other member
     // has taken the lock since.
-    if (!failed && ended.has_lock) begin_fill({std::move(ended), std::move(outcome), expiry, true});
+    if (!failed && ended.has_lock()) begin_fill({std::move(ended), std::move(outcome), true});
     return;
   }
   if (failed && now_ >= ended.began + min_slow_failure) ++slow_failures_;
   latest_load_failed_ = failed;
   if (failed && stopped_) return abandon(std::move(ended));
   if (failed) output_.count_failed_load();
-  if (ended.has_lock) return begin_fill({std::move(ended), std::move(outcome), expiry});
+  if (ended.has_lock()) return begin_fill({std::move(ended), std::move(outcome)});
   if (!failed) {
     // A value that was loaded without the lock isn't stored at the owner. So we keep it in the near
     // cache, or each get() would call the loader again.
-    const duration lifetime = record::of(outcome, ended.id, expiry, settings_).served_until;
-    store_near_entry(ended.key, outcome, ended.id,
+    const duration lifetime =
+        record::of(outcome->value, ended.id, outcome->expiry, settings_).served_until;
+    store_near_entry(ended.key, *outcome, ended.id,
                      ended.began + std::min<duration>(lifetime, settings_.near_time));
   }
-  on_fallback_loaded(ended, ended.began, std::move(outcome));
+  on_fallback_loaded(ended, std::move(outcome));
 }
 
 // Passes the outcome of a local load without the lock to the callers that now wait for its key, if
 // there are any. Another member's load may have served the original callers meanwhile.
-void single_flight::on_fallback_loaded(const load& ended, instant current_at,
-                                       result<std::string> outcome) {
+void single_flight::on_fallback_loaded(const load& ended, load_outcome outcome) {
   key_fetch* fetch = find_or_null(fetches_, ended.key);
   if (fetch == nullptr) return;
-  const bool is_latest = fetch->fallback_load == ended.id;
-  if (is_latest) fetch->fallback_load = 0;
-  if (!is_latest || fetch->awaited != step::fallback_load)
-    return complete_callers(*fetch, current_at, std::move(outcome));
-  const bool failed = is_failure(outcome);
-  end_attempt(ended.key, failed ? now_ : current_at, std::move(outcome));
+  if (!end_fallback_load(*fetch, ended.id))
+    return complete_callers(*fetch, ended.began, std::move(outcome));
+  const instant current_at = outcome ? ended.began : now_;
+  end_attempt(*fetch, current_at, std::move(outcome));
+}
+
+void single_flight::on_fallback_dropped(const load& dropped) {
+  key_fetch* fetch = find_or_null(fetches_, dropped.key);
+  if (fetch != nullptr && end_fallback_load(*fetch, dropped.id)) retry_or_erase(*fetch);
+}
+
+bool single_flight::end_fallback_load(key_fetch& fetch, load_id id) {
+  const bool is_latest = fetch.fallback && fetch.fallback->id == id;
+  if (is_latest) fetch.fallback.reset();
+  return is_latest && fetch.attempt.awaited == step::fallback_load;
 }
 
 std::string single_flight::fill_request(const finished_load& finished) const {
-  const auto& [ended, outcome, expiry, is_late] = finished;
-  const record failure{.failure = load_failure{ended.id, outcome.error(), outcome.message()}};
-  return cache_store::fill(
-      ended.id, is_failure(outcome) ? failure : record::of(outcome, ended.id, expiry, settings_));
+  const load_id id = finished.ended.id;
+  const load_outcome& outcome = finished.outcome;
+  if (!outcome)
+    return cache_store::fill(id, {.failure = load_failure{id, outcome.error(), outcome.message()}});
+  return cache_store::fill(id, record::of(outcome->value, id, outcome->expiry, settings_));
 }
 
 void single_flight::begin_fill(finished_load finished) {
   const auto next = std::make_shared<finished_load>(std::move(finished));
   const load& ended = next->ended;
-  if (!next->is_late && !ended.is_refresh) {
+  if (!next->is_late && ended.kind == load_kind::locked) {
     key_fetch& fetch = fetches_.at(ended.key);
-    fetch.awaited = step::fill;
-    fetch.filled = next;
-    fetch.filled_run_time = now_ - std::min(now_, ended.called_at);
+    fetch.attempt.awaited = step::fill;
+    fetch.attempt.filled = next;
+    fetch.attempt.filled_run_time = now_ - std::min(now_, ended.called_at);
     // Callers normally get the outcome once the owner has stored it. This loop shortens that wait
     // for the callers that have already used half of their timeout:
-    // - If the outcome is recent enough for the caller (see is_recent_for()), the caller gets it
-    // now.
+    // - If the outcome is recent enough (see is_recent_for()), the caller gets it now.
     // - Otherwise the caller waits for the owner for at most half of its remaining time.
     for (waiting_caller& each : fetch.callers) {
       if (each.fallback_at != forever) continue;
@@ -432,44 +448,50 @@ void single_flight::begin_fill(finished_load finished) {
     }
     set_alarm(fetch);
   }
-  const std::size_t size = bytes_of(next->outcome).size();
+  const std::size_t size = next->value_size();
   if (size < min_queued_value_size) return send_fill(next);
   if (unsent_bytes_ >= max_unsent_bytes && now_ < urgent_until_) {
     // Too many loaded values are already queued for sending to their owners. To bound our memory,
     // we give this value only to our own callers, and release the lock without storing the value.
     release_lock(ended);
-    return on_filled(*next, now_, std::string());
+    return on_filled(*next, fill_status::lock_lost, {}, now_);
   }
   unsent_bytes_ += size;
   unsent_fills_.push_back(next);
 }
 
 void single_flight::send_fill(const finished_ptr& finished) {
-  const std::size_t size = bytes_of(finished->outcome).size();
+  const std::size_t size = finished->value_size();
   in_flight_bytes_ += size;
   output_.submit(lock_request(finished->ended.key, fill_request(*finished)),
                  [this, finished, size, requested_at = now_](const result<std::string>& response) {
                    in_flight_bytes_ -= size;
-                   on_filled(*finished, requested_at, response);
+                   fill_status status = fill_status::no_response;
+                   if (response)
+                     status = response->empty() ? fill_status::lock_lost : fill_status::stored;
+                   on_filled(*finished, status, record::decode(bytes_of(response), requested_at),
+                             requested_at);
                  });
 }
 
-// Handles the owner's response to the request that stores a load's outcome, and completes the
-// callers. An empty response means that our load lock was gone, perhaps because of a set() or
-// remove(). The loaded value then counts as up to date only at the start of the load.
-void single_flight::on_filled(finished_load& finished, instant requested_at,
-                              const result<std::string>& response) {
+void single_flight::on_filled(finished_load& finished, fill_status status, const record& seen,
+                              instant requested_at) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  if (!response) release_lock(ended, retrying_bytes_ < max_in_flight ? fill_request(finished) : "");
-  if (is_failure(finished.outcome)) back_off_after(ended);
-  if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
-  if (!is_failure(finished.outcome))
-    return end_attempt(ended.key, bytes_of(response).empty() ? ended.began : requested_at,
-                       std::move(finished.outcome));
-  const record stale = record::decode(bytes_of(response), requested_at);
-  end_attempt(ended.key, requested_at,
-              stale.is_servable(requested_at) ? stale.to_result() : std::move(finished.outcome));
+  if (status == fill_status::no_response)
+    release_lock(ended, retrying_bytes_ < max_in_flight ? fill_request(finished) : "");
+  if (!finished.outcome) back_off_after(ended);
+  if (ended.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(ended.key));
+  key_fetch& fetch = fetches_.at(ended.key);
+  if (finished.outcome) {
+    // Unless the owner has stored the value, a set() or remove() may have come during the load.
+    const instant current_at = status == fill_status::stored ? requested_at : ended.began;
+    end_attempt(fetch, current_at, std::move(finished.outcome));
+  } else if (seen.is_servable(requested_at)) {
+    end_attempt(fetch, requested_at, seen.to_loaded());  // See `cache_options::stale_if_error`.
+  } else {
+    end_attempt(fetch, requested_at, std::move(finished.outcome));
+  }
 }
 
 // Releases a load lock at the key's owner. If `body` is given, it is sent as the request, and also
@@ -502,54 +524,52 @@ void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
   latest_load_failed_ = true;
-  if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, std::string());
-  if (!stopped_ && (overdue.is_refresh || fetches_.at(overdue.key).stale))
+  if (!overdue.has_lock()) return on_fallback_dropped(overdue);
+  if (!stopped_ && (overdue.kind == load_kind::refresh || fetches_.at(overdue.key).attempt.stale))
     return begin_fill({std::move(overdue),
-                       failure(errc::timed_out, "the loader did not finish within load_timeout"),
-                       {}});
+                       failure(errc::timed_out, "the loader did not finish within load_timeout")});
   if (stopped_) release_lock(overdue);
   back_off_after(overdue);
-  if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
-  end_attempt(overdue.key, -forever, std::string());
+  if (overdue.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(overdue.key));
+  retry_or_erase(fetches_.at(overdue.key));
 }
 
-// Completes the key's callers with an outcome that was up to date at `current_at`. If that outcome
-// is too old for some callers, the key is looked up again for them. Otherwise the fetch is erased.
-void single_flight::end_attempt(const std::string& key, instant current_at,
-                                result<std::string> outcome, bool is_hit) {
-  const auto found = fetches_.find(key);
-  key_fetch& fetch = found->second;
+void single_flight::end_attempt(key_fetch& fetch, instant current_at, load_outcome outcome,
+                                bool is_hit) {
   complete_callers(fetch, current_at, std::move(outcome), is_hit);
+  retry_or_erase(fetch);
+}
+
+void single_flight::retry_or_erase(key_fetch& fetch) {
   fetch.is_prefetch = false;
   if (!fetch.callers.empty()) return begin_attempt(fetch);
   if (fetch.alarm) alarms_.erase(*fetch.alarm);
-  fetches_.erase(found);
+  fetches_.erase(fetches_.find(*fetch.key));
 }
 
 // Completes and removes the callers for which the outcome is recent enough, given that it was up to
 // date at `current_at`.
-void single_flight::complete_callers(key_fetch& fetch, instant current_at,
-                                     result<std::string> outcome, bool is_hit) {
-  const bool failed = is_failure(outcome);
+void single_flight::complete_callers(key_fetch& fetch, instant current_at, load_outcome outcome,
+                                     bool is_hit) {
+  const bool failed = !outcome;
   const auto may_use = [&](const waiting_caller& each) { return is_recent_for(current_at, each); };
   auto left = std::ranges::count_if(fetch.callers, may_use);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (!may_use(each)) return false;
     const bool is_last = --left == 0;
     if (failed && may_get_stale(fetch, each)) {
-      output_.complete_get(each.id, fetch.stale->outcome, false);
+      output_.complete_get(each.id, to_get_result(fetch.attempt.stale->found), false);
     } else {
-      output_.complete_get(each.id, is_last ? std::move(outcome) : result<std::string>(outcome),
-                           is_hit);
+      output_.complete_get(each.id, to_get_result(is_last ? std::move(outcome) : outcome), is_hit);
     }
     return true;
   });
 }
 
-void single_flight::store_near_entry(const std::string& key, const result<std::string>& outcome,
+void single_flight::store_near_entry(const std::string& key, const loaded_value& found,
                                      load_id version, instant until) {
-  if (until <= now_ && bytes_of(outcome).size() < min_revalidated_size) return;
-  record copy = record::of(outcome, version, milliseconds{0}, settings_);
+  record copy = record::of(found.value, version, milliseconds{0}, settings_);
+  if (until <= now_ && copy.value.size() < min_revalidated_size) return;
   copy.refresh_at = copy.served_until = copy.stale_until = until;
   output_.store_near_entry(key, copy);
 }
@@ -566,8 +586,9 @@ void single_flight::set_alarm(key_fetch& fetch) {
 // too late, and such queries from all members would keep the database overloaded.
 bool single_flight::is_fallback_useful(const key_fetch& fetch,
                                        const waiting_caller& waiting) const {
-  const bool is_loading = fetch.awaited == step::locked_load || has_fallback_load(fetch, waiting);
-  const duration run_time = std::max(loads_.longest_run_time(now_), fetch.filled_run_time);
+  const bool is_loading =
+      fetch.attempt.awaited == step::locked_load || has_fallback_load(fetch, waiting);
+  const duration run_time = std::max(loads_.longest_run_time(now_), fetch.attempt.filled_run_time);
   return !is_loading && loads_.size() < max_fetches_ && run_time <= waiting.deadline - now_;
 }
 
@@ -583,12 +604,14 @@ result<std::string> single_flight::timeout_error(const waiting_caller& waiting) 
 
 void single_flight::on_caller_deadlines(key_fetch& fetch) {
   const auto is_fallback_due = [&](const waiting_caller& each) { return now_ >= each.fallback_at; };
-  if (fetch.awaited == step::fill && std::ranges::any_of(fetch.callers, is_fallback_due))
-    complete_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
+  if (fetch.attempt.awaited == step::fill && std::ranges::any_of(fetch.callers, is_fallback_due))
+    complete_callers(fetch, fetch.attempt.filled->ended.began, fetch.attempt.filled->outcome);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (now_ < each.deadline) return false;
-    output_.complete_get(
-        each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timeout_error(each), false);
+    output_.complete_get(each.id,
+                         may_get_stale(fetch, each) ? to_get_result(fetch.attempt.stale->found)
+                                                    : timeout_error(each),
+                         false);
     return true;
   });
 
@@ -639,7 +662,7 @@ void single_flight::advance() {
   send_lookups();
   call_loader_for_due_batches();
   for (; !unsent_fills_.empty() && in_flight_bytes_ < max_in_flight; unsent_fills_.pop_front()) {
-    unsent_bytes_ -= bytes_of(unsent_fills_.front()->outcome).size();
+    unsent_bytes_ -= unsent_fills_.front()->value_size();
     send_fill(unsent_fills_.front());
   }
   const bool may_call = !stopped_ && (unsent_bytes_ < max_unsent_bytes || now_ < urgent_until_);
