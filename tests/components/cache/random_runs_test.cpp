@@ -431,7 +431,7 @@ class loading_run {
     }
   }
 
-  void get(member& at, const std::string& key, single_flight::batch_id batch = 0) {
+  void get(member& at, const std::string& key, detail::batch_id batch = 0) {
     const instant began = now - some(random_, 2, step_);
     int timeout_steps = one_of(random_, {2, 8, 20, 60, 200});
     if (has_large_values_) timeout_steps = random_.chance(1, 12) ? 4 : 400;
@@ -443,7 +443,7 @@ class loading_run {
     const std::string key = any_key();
     const std::uint64_t action = has_large_values_ ? 0 : random_.below(20);
     if (action <= 2) {
-      const single_flight::batch_id batch = at.machine.new_batch();
+      const detail::batch_id batch = at.machine.new_batch();
       for (int i = 0; i < 3; ++i)
         random_.chance(1, 6) ? at.machine.refresh(any_key(), batch) : get(at, any_key(), batch);
     } else if (action == 3) {

@@ -57,7 +57,7 @@ class simulated_cache {
   /// As get_many() does with a batch loader. Each key gets an element at the end of `calls`.
   void get_many(std::size_t index, const std::vector<std::string>& keys,
                 std::optional<milliseconds> timeout = {}) {
-    const single_flight::batch_id batch = member_at(index).machine.new_batch();
+    const detail::batch_id batch = member_at(index).machine.new_batch();
     for (const std::string& key : keys)
       get_in(batch, index, key, timeout);
   }
@@ -223,8 +223,8 @@ class simulated_cache {
     std::map<std::string, near_copy> near;
   };
 
-  std::shared_ptr<call> get_in(single_flight::batch_id batch, std::size_t index,
-                               const std::string& key, std::optional<milliseconds> timeout) {
+  std::shared_ptr<call> get_in(detail::batch_id batch, std::size_t index, const std::string& key,
+                               std::optional<milliseconds> timeout) {
     const auto made = calls.emplace_back(std::make_shared<call>());
     made->began = world.now;
     made->oldest_allowed = removed_[key];

@@ -941,7 +941,6 @@ TEST_CASE("while the loader hangs, the numbers of loader calls and of queued loa
   detail::instant now{};
   for (std::uint64_t id = 1; id <= 20'000; ++id) {
     queue.add({id, "key", now += 1ms});
-    queue.call_for({id});
     while (queue.take_overdue(now)) {
     }
     while (queue.begin_call(now))

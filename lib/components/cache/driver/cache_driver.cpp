@@ -208,7 +208,7 @@ void cache_driver::begin_fetches(const std::shared_ptr<waiting_call>& call, inst
   } else {
     host_.callers -= call->counted_keys;
   }
-  const single_flight::batch_id batch = batches_ ? single_flight_.new_batch() : 0;
+  const batch_id batch = batches_ ? single_flight_.new_batch() : 0;
   single_flight::caller_id id = call->first_caller;
   for (const auto& each : call->keys.missing) {
     if (call->done) {

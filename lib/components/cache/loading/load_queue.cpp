@@ -4,12 +4,36 @@
 
 namespace lifering::cache_detail {
 
-void load_queue::add(const load& queued) {
+void load_queue::add(const load& queued, batch_id batch) {
   by_age_.emplace(queued.began, queued.id);
   loads_.emplace(queued.id, queued);
+  if (batch == 0) return waiting_calls_.push_back({queued.id});
+  batches_[batch].loads.push_back(queued.id);
+  if (batches_[batch].holds == 0) flush_batch(batch);
+}
+
+void load_queue::hold_batch(batch_id id) {
+  if (id != 0) ++batches_[id].holds;
+}
+
+void load_queue::release_batch(batch_id id) {
+  if (id != 0 && --batches_.at(id).holds == 0) flush_batch(id);
+}
+
+void load_queue::flush_batch(batch_id id) {
+  if (id != 0) due_batches_.push_back(id);
+}
+
+void load_queue::queue_due_batches() {
+  for (const batch_id id : std::exchange(due_batches_, {})) {
+    load_batch& due = batches_[id];
+    if (!due.loads.empty()) waiting_calls_.push_back(std::exchange(due.loads, {}));
+    if (due.holds == 0) batches_.erase(id);
+  }
 }
 
 std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
+  queue_due_batches();
   while (!running_calls_.empty() &&
          now >= running_calls_.begin()->second + settings_.load_timeout) {
     running_calls_.erase(running_calls_.begin());

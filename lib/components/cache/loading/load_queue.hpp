@@ -19,6 +19,9 @@
 
 namespace lifering::cache_detail {
 
+/// Identifies the loads of one get_many(), which share one call of the loader. 0 means no batch.
+using batch_id = std::uint64_t;
+
 enum class load_kind : std::uint8_t {
   locked,   ///< Loads a missing key under the key's cluster-wide load lock.
   refresh,  ///< Renews a cached value under the load lock. No caller waits for it.
@@ -51,10 +54,17 @@ class load_queue {
 
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
 
-  /// Adds a load. Its `load_timeout` counts from `queued.began`.
-  void add(const load& queued);
-  /// Queues one call of the loader for these loads.
-  void call_for(std::vector<load_id> ids) { waiting_calls_.push_back(std::move(ids)); }
+  /// Queues a load, alone or with the others of its batch. Its `load_timeout` counts from
+  /// `queued.began`.
+  void add(const load& queued, batch_id batch = 0);
+
+  /// Delays the batch's call of the loader until the matching release_batch(). A batch is held
+  /// during each request to an owner, because the response may add a load to it.
+  void hold_batch(batch_id id);
+  void release_batch(batch_id id);
+  /// Makes the batch's present loads due even if it is held, because a caller can't wait longer.
+  void flush_batch(batch_id id);
+
   /// Dequeues the next call of the loader, if one may begin now. With `allowed` set to false, no
   /// call begins, and this only tidies the queue.
   std::optional<loader_call> begin_call(instant now, bool allowed = true);
@@ -71,9 +81,19 @@ class load_queue {
   duration longest_run_time(instant now) const;
 
  private:
+  /// The loads that are being collected for one call of the loader.
+  struct load_batch {
+    std::size_t holds = 0;
+    std::vector<load_id> loads{};
+  };
+
+  void queue_due_batches();
+
   const cache_options& settings_;
   std::map<load_id, load> loads_;
   std::set<std::pair<instant, load_id>> by_age_;  ///< The ids in `loads_`, the oldest load first.
+  std::map<batch_id, load_batch> batches_;
+  std::vector<batch_id> due_batches_;  ///< The next begin_call() queues a call for each of these.
   /// The calls of the loader that have yet to begin, each with the ids of its loads.
   std::deque<std::vector<load_id>> waiting_calls_;
   /// When each load was passed to the loader, from the oldest unfinished load on. Unlike

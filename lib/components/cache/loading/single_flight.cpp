@@ -7,36 +7,11 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// While another member loads a key, we poll the key's owner for the outcome. The interval between
-/// the polls doubles up to this limit.
-constexpr duration max_poll_interval = milliseconds{64};
-/// After our load of a key has failed, we wait before we take its load lock again, so that another
-/// member can try. This is added to that wait, for the round trips that the other member needs.
-constexpr duration backoff_margin = milliseconds{10};
-/// After one of our loads has failed, we delay our background reloads by this long, so that other
-/// members can take the load locks first. Otherwise a busy member with a broken loader would always
-/// be first, and the values would never be renewed.
-constexpr duration refresh_delay = milliseconds{250};
-/// A load that runs at least this long and then fails counts as a slow failure, because it has held
-/// up the members that were waiting for it.
-constexpr duration min_slow_failure = milliseconds{500};
-/// After this many slow failures of our loader without a success, we load keys without taking their
-/// load locks, so that other members no longer wait for us.
-constexpr unsigned max_slow_failures = 3;
 /// The deadlines of the callers that wait for one key are checked at most this often, because each
 /// check visits all of those callers.
 constexpr duration deadline_resolution = milliseconds{5};
 /// The pause before a failed release of a load lock is retried.
 constexpr duration release_retry_pause = milliseconds{100};
-/// The limit for the bytes of loaded values that are being sent to their owners concurrently. It
-/// bounds our memory, since a value is copied several times on the way.
-constexpr std::size_t max_in_flight = std::size_t{4} << 20;
-/// Only values of at least this size are queued before they are sent to their owners. Smaller ones
-/// are sent immediately, so that they never wait behind large values for a slow owner.
-constexpr std::size_t min_queued_value_size = 16 << 10;
-/// While this many bytes of loaded values are queued for sending to their owners, we pause the
-/// loader, unless a caller has already waited for half of its timeout.
-constexpr std::size_t max_unsent_bytes = std::size_t{32} << 20;
 
 /// Makes a request that takes or releases a key's load lock. Both have the kind operation::fill.
 shard_request lock_request(const std::string& key, std::string body) {
@@ -133,28 +108,16 @@ bool single_flight::may_get_stale(const key_fetch& fetch, const waiting_caller& 
          is_recent_for(fetch.attempt.stale->current_at, waiting);
 }
 
-void single_flight::hold_batch(batch_id id) {
-  if (id != 0) ++batches_[id].pending_requests;
-}
-
-void single_flight::release_batch(batch_id id) {
-  if (id != 0 && --batches_.at(id).pending_requests == 0) due_batches_.push_back(id);
-}
-
-// Queues one call of the loader for each batch (the keys of one get_many()) that is due. A batch is
-// due when the owners have responded for all its keys, or when a caller can't wait any longer.
-void single_flight::call_loader_for_due_batches() {
-  for (const batch_id id : std::exchange(due_batches_, {})) {
-    load_batch& due = batches_[id];
-    if (!due.loads.empty()) loads_.call_for(std::exchange(due.loads, {}));
-    if (due.pending_requests == 0) batches_.erase(id);
-  }
-}
-
 void single_flight::begin_attempt(key_fetch& fetch) {
   fetch.attempt = {.known_version = output_.near_version(*fetch.key)};
-  hold_batch(fetch.batch);
-  unsent_lookups_.push_back(*fetch.key);
+  queue_lookup(fetch);
+}
+
+void single_flight::queue_lookup(const key_fetch& fetch) {
+  // A key that another member is loading must not delay the rest of its batch.
+  const batch_id held_batch = fetch.attempt.has_waited ? 0 : fetch.batch;
+  loads_.hold_batch(held_batch);
+  unsent_lookups_.push_back({*fetch.key, held_batch});
 }
 
 // Sends the queued lookups, with one submit_many() for each owner. A single submit_many() would
@@ -164,37 +127,36 @@ void single_flight::send_lookups() {
     return cache_store::lookup(fetches_.at(key).attempt.known_version);
   };
   if (unsent_lookups_.size() <= 1 || output_.own_id() == 0) {
-    for (const std::string& key : unsent_lookups_) {
-      output_.submit({.key = key, .body = request_for(key)},
-                     [this, key, requested_at = now_](const result<std::string>& response) {
-                       on_looked_up(key, response, requested_at);
+    for (const lookup& each : unsent_lookups_) {
+      output_.submit({.key = each.key, .body = request_for(each.key)},
+                     [this, each, requested_at = now_](const result<std::string>& response) {
+                       on_looked_up(each, response, requested_at);
                      });
     }
     return unsent_lookups_.clear();
   }
-  std::map<node_id, std::vector<std::string>> by_owner;
-  for (std::string& key : std::exchange(unsent_lookups_, {}))
-    by_owner[output_.owner_of(key)].push_back(std::move(key));
-  for (auto& each : by_owner) {
+  std::map<node_id, std::vector<lookup>> by_owner;
+  for (lookup& each : std::exchange(unsent_lookups_, {}))
+    by_owner[output_.owner_of(each.key)].push_back(std::move(each));
+  for (auto& [owner, lookups] : by_owner) {
     read_list reads;
-    reads.reserve(each.second.size());
-    for (const std::string& key : each.second)
-      reads.emplace_back(key, request_for(key));
-    output_.submit_many(std::move(reads), [this, keys = std::move(each.second),
+    reads.reserve(lookups.size());
+    for (const lookup& each : lookups)
+      reads.emplace_back(each.key, request_for(each.key));
+    output_.submit_many(std::move(reads), [this, sent = std::move(lookups),
                                            requested_at = now_](const auto& responses) {
-      for (std::size_t i = 0; i < keys.size(); ++i)
-        on_looked_up(keys[i], responses[i], requested_at);
+      for (std::size_t i = 0; i < sent.size(); ++i)
+        on_looked_up(sent[i], responses[i], requested_at);
     });
   }
 }
 
-void single_flight::on_looked_up(const std::string& key, const result<std::string>& response,
+void single_flight::on_looked_up(const lookup& sent, const result<std::string>& response,
                                  instant requested_at) {
-  key_fetch& fetch = fetches_.at(key);
-  const batch_id held_batch = fetch.attempt.has_waited ? 0 : fetch.batch;
+  key_fetch& fetch = fetches_.at(sent.key);
   response ? on_record(fetch, record::decode(bytes_of(response), requested_at), requested_at)
            : fall_back(fetch);
-  release_batch(held_batch);
+  loads_.release_batch(sent.held_batch);
 }
 
 // Takes the fetch's next step, given the record that the key's owner had at some time after
@@ -211,8 +173,7 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
     // But our copy has been evicted meanwhile. Retry the lookup, and request the value this time.
     if (!outcome) {
       attempt.known_version = 0;
-      if (!attempt.has_waited) hold_batch(fetch.batch);
-      return unsent_lookups_.push_back(key);
+      return queue_lookup(fetch);
     }
     const node_id self = output_.own_id();
     if (seen.is_servable(requested_at) && (self == 0 || output_.owner_of(key) != self))
@@ -256,7 +217,7 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
   // wait for yet another slow failure. The exception is a key with an expired result. There we take
   // the lock, because only the lock's holder can report the failure that makes the owner serve the
   // expired result again.
-  if (slow_failures_ >= max_slow_failures && !attempt.stale) return fall_back(fetch);
+  if (health_.is_failing() && !attempt.stale) return fall_back(fetch);
   acquire_lock(key, attempt.known_version, seen.lock ? seen.lock->id : 0, load_kind::locked,
                fetch.batch);
 }
@@ -264,22 +225,14 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
 bool single_flight::must_wait(const key_fetch& fetch, const record& seen,
                               instant requested_at) const {
   if (seen.is_loading(requested_at) && !output_.was_removed(seen.lock->holder)) return true;
-  const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.attempt.seen_failure);
-  if (backoff != backoff_until_.end() && now_ < backoff->second) return true;
+  if (health_.is_backing_off(seen.lock ? seen.lock->id : fetch.attempt.seen_failure, now_))
+    return true;
   // While we waited for another member, we may have begun a local load without the lock. If that
   // load will serve all callers, we don't take the lock, which would start a second load.
   return fetch.attempt.has_waited &&
          std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
            return has_fallback_load(fetch, each);
          });
-}
-
-// Called after our load has failed. Keeps us from taking the key's load lock again for a while, so
-// that a member that has waited for our load can try instead. The pause is twice that member's
-// longest possible poll interval, plus a margin.
-void single_flight::back_off_after(const load& failed) {
-  backoff_until_[failed.id] =
-      now_ + 2 * std::min(now_ - failed.began, max_poll_interval) + backoff_margin;
 }
 
 std::optional<loaded_value> single_flight::result_from(const record& seen, key_fetch& fetch) {
@@ -294,19 +247,20 @@ void single_flight::refresh(const std::string& key, batch_id batch) {
   const auto begin = [=, this] {
     if (!stopped_) acquire_lock(key, output_.near_version(key), 0, load_kind::refresh, batch);
   };
-  if (!latest_load_failed_) return begin();
-  delayed_tasks_.emplace(now_ + refresh_delay, begin);
+  const duration delay = health_.refresh_delay();
+  if (delay == duration::zero()) return begin();
+  delayed_tasks_.emplace(now_ + delay, begin);
 }
 
 void single_flight::acquire_lock(const std::string& key, load_id known_version, load_id replaced,
                                  load_kind kind, batch_id batch) {
   const load next{++last_id_, key, {}, kind};
   const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
-  hold_batch(batch);
+  loads_.hold_batch(batch);
   output_.submit(lock_request(key, cache_store::acquire(known_version, replaced, lock)),
                  [this, next, batch, requested_at = now_](const result<std::string>& response) {
                    on_acquired(next, batch, response, requested_at);
-                   release_batch(batch);
+                   loads_.release_batch(batch);
                  });
 }
 
@@ -347,10 +301,7 @@ void single_flight::begin_fallback_load(key_fetch& fetch) {
 
 void single_flight::begin_load(const load& next, batch_id batch) {
   if (stopped_) return abandon(next);
-  loads_.add(next);
-  if (batch == 0) return loads_.call_for({next.id});
-  batches_[batch].loads.push_back(next.id);
-  if (batches_[batch].pending_requests == 0) due_batches_.push_back(batch);
+  loads_.add(next, batch);
 }
 
 // Drops a queued load whose callers have all gone, since it would only delay the loads of other
@@ -373,17 +324,15 @@ bool single_flight::drop_if_unwanted(const load& queued) {
 
 void single_flight::on_loaded(load ended, load_outcome outcome) {
   const bool failed = !outcome;
-  // A late success counts too. If the database's queue exceeds `load_timeout`, all members would
-  // otherwise keep loading without locks, and their duplicate queries would keep the queue long.
-  if (!failed) slow_failures_ = 0;
   if (!loads_.take(ended.id)) {
+    if (failed) return;
+    health_.record_late_success();
     // We had given this load up as overdue. The owner still accepts its value if no other member
     // has taken the lock since.
-    if (!failed && ended.has_lock()) begin_fill({std::move(ended), std::move(outcome), true});
+    if (ended.has_lock()) begin_fill({std::move(ended), std::move(outcome), true});
     return;
   }
-  if (failed && now_ >= ended.began + min_slow_failure) ++slow_failures_;
-  latest_load_failed_ = failed;
+  failed ? health_.record_failure(now_ - ended.began) : health_.record_success();
   if (failed && stopped_) return abandon(std::move(ended));
   if (failed) output_.count_failed_load();
   if (ended.has_lock()) return begin_fill({std::move(ended), std::move(outcome)});
@@ -448,24 +397,21 @@ void single_flight::begin_fill(finished_load finished) {
     }
     set_alarm(fetch);
   }
-  const std::size_t size = next->value_size();
-  if (size < min_queued_value_size) return send_fill(next);
-  if (unsent_bytes_ >= max_unsent_bytes && now_ < urgent_until_) {
+  const fill_queue::admission admitted = fills_.push(next, now_);
+  if (admitted == fill_queue::admission::send_now) {
+    send_fill(next);
+  } else if (admitted == fill_queue::admission::rejected) {
     // Too many loaded values are already queued for sending to their owners. To bound our memory,
     // we give this value only to our own callers, and release the lock without storing the value.
     release_lock(ended);
-    return on_filled(*next, fill_status::lock_lost, {}, now_);
+    on_filled(*next, fill_status::lock_lost, {}, now_);
   }
-  unsent_bytes_ += size;
-  unsent_fills_.push_back(next);
 }
 
 void single_flight::send_fill(const finished_ptr& finished) {
-  const std::size_t size = finished->value_size();
-  in_flight_bytes_ += size;
   output_.submit(lock_request(finished->ended.key, fill_request(*finished)),
-                 [this, finished, size, requested_at = now_](const result<std::string>& response) {
-                   in_flight_bytes_ -= size;
+                 [this, finished, requested_at = now_](const result<std::string>& response) {
+                   fills_.acknowledge(*finished);
                    fill_status status = fill_status::no_response;
                    if (response)
                      status = response->empty() ? fill_status::lock_lost : fill_status::stored;
@@ -479,8 +425,8 @@ void single_flight::on_filled(finished_load& finished, fill_status status, const
   if (finished.is_late) return;
   const load& ended = finished.ended;
   if (status == fill_status::no_response)
-    release_lock(ended, retrying_bytes_ < max_in_flight ? fill_request(finished) : "");
-  if (!finished.outcome) back_off_after(ended);
+    release_lock(ended, fills_.has_room_for_retry() ? fill_request(finished) : "");
+  if (!finished.outcome) health_.back_off_after(ended, now_);
   if (ended.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(ended.key));
   key_fetch& fetch = fetches_.at(ended.key);
   if (finished.outcome) {
@@ -506,9 +452,9 @@ void single_flight::release_lock(const load& locked, std::string body) {
   request.timeout_ms = timeout_ms_of(overdue_at - now_);
   request.waits_for_deadline = true;
   const std::size_t size = request.body.size();
-  retrying_bytes_ += size;
+  fills_.begin_retry(size);
   output_.submit(std::move(request), [this, locked, size](const result<std::string>& response) {
-    retrying_bytes_ -= size;
+    fills_.end_retry(size);
     if (!response && response.error() != errc::stopped)
       delayed_tasks_.emplace(now_ + release_retry_pause, [this, locked] { release_lock(locked); });
   });
@@ -522,14 +468,13 @@ void single_flight::release_lock(const load& locked, std::string body) {
 // instead. That report lets the owner serve the old result beyond its expiry.
 void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
-  ++slow_failures_;
-  latest_load_failed_ = true;
+  health_.record_timeout();
   if (!overdue.has_lock()) return on_fallback_dropped(overdue);
   if (!stopped_ && (overdue.kind == load_kind::refresh || fetches_.at(overdue.key).attempt.stale))
     return begin_fill({std::move(overdue),
                        failure(errc::timed_out, "the loader did not finish within load_timeout")});
   if (stopped_) release_lock(overdue);
-  back_off_after(overdue);
+  health_.back_off_after(overdue, now_);
   if (overdue.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(overdue.key));
   retry_or_erase(fetches_.at(overdue.key));
 }
@@ -619,8 +564,8 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
   for (waiting_caller& each : fetch.callers) {
     if (is_fallback_due(each)) {
       each.fallback_at = forever;
-      urgent_until_ = std::max(urgent_until_, each.deadline);
-      if (fetch.batch != 0) due_batches_.push_back(fetch.batch);
+      fills_.keep_loading_until(each.deadline);
+      loads_.flush_batch(fetch.batch);
       if (is_fallback_useful(fetch, each)) begin_fallback_load(fetch);
     }
     next = std::min({next, each.fallback_at, each.deadline});
@@ -632,7 +577,7 @@ void single_flight::on_alarm(key_fetch& fetch) {
   if (now_ >= fetch.check_callers_at) on_caller_deadlines(fetch);
   if (now_ >= fetch.next_poll_at) {
     fetch.next_poll_at = forever;
-    unsent_lookups_.push_back(*fetch.key);
+    queue_lookup(fetch);
   }
   set_alarm(fetch);
 }
@@ -655,17 +600,12 @@ void single_flight::advance() {
     abandon(*std::move(overdue));
   while (!alarms_.empty() && alarms_.begin()->first <= now_)
     on_alarm(*alarms_.begin()->second);
-  while (!backoff_until_.empty() && backoff_until_.begin()->second <= now_)
-    backoff_until_.erase(backoff_until_.begin());
   while (!delayed_tasks_.empty() && delayed_tasks_.begin()->first <= now_)
     delayed_tasks_.extract(delayed_tasks_.begin()).mapped()();
   send_lookups();
-  call_loader_for_due_batches();
-  for (; !unsent_fills_.empty() && in_flight_bytes_ < max_in_flight; unsent_fills_.pop_front()) {
-    unsent_bytes_ -= unsent_fills_.front()->value_size();
-    send_fill(unsent_fills_.front());
-  }
-  const bool may_call = !stopped_ && (unsent_bytes_ < max_unsent_bytes || now_ < urgent_until_);
+  while (const finished_ptr next = fills_.pop_sendable())
+    send_fill(next);
+  const bool may_call = !stopped_ && !fills_.pauses_loader(now_);
   while (std::optional<loader_call> next = loads_.begin_call(now_, may_call)) {
     std::erase_if(next->loads, [this](const load& each) { return drop_if_unwanted(each); });
     next->loads.empty() ? loads_.end_call(next->id) : output_.call_loader(*std::move(next));
