@@ -35,6 +35,11 @@ std::vector<assignment_batch> in_batches(const std::vector<const assignment*>& a
   return batches;
 }
 
+/// Changes a node's count, and forgets the node when its count reaches 0.
+void add_to(std::map<node_id, int>& counts, node_id id, int change) {
+  if ((counts[id] += change) == 0) counts.erase(id);
+}
+
 }  // namespace
 
 replicator::replicator(machine_context& context, cache_group& group)
@@ -73,7 +78,7 @@ void replicator::install(const assignment& next) {
   const bool has_entries = state.receiving || contains(assignments_[id].replicas, group_.self());
   if (has_entries && !contains(next.replicas, group_.self())) context_.entries.clear(id);
   state.was_held = state.was_held || contains(next.replicas, group_.self());
-  if (note_if_orphaned(id)) state.repaired_in = group_.current().round;
+  if (note_if_orphaned(id)) last_repair_ = state.repaired_in = group_.current().round;
   state.is_orphan_noted = false;
   count_shard(id, -1);
   assignments_[id] = next;
@@ -110,18 +115,27 @@ void replicator::publish(const assignment& next) {
 //   - On a new connection, the assignments of all shards that we have ever held, since we may be
 //     their author.
 reported_assignments replicator::to_report() {
+  // Most reports have nothing to repeat, and then need no walk over the shards.
+  const std::uint32_t round = group_.current().round;
+  const auto is_member = [this](const auto& each) { return group_.contains(each.first); };
+  const bool has_orphans = last_repair_ == round || !std::ranges::all_of(held_by_, is_member);
+  const auto is_due = [=, this](shard_id id) {
+    return has_orphans && (note_if_orphaned(id) || shards_[id].repaired_in == round);
+  };
   std::map<std::uint64_t, std::vector<const assignment*>> orphaned;
-  std::vector<const assignment*> held;
-  for (const assignment& each : assignments_) {
-    const shard_state& state = shards_[each.shard];
-    if (note_if_orphaned(each.shard) || state.repaired_in == group_.current().round) {
-      orphaned[state.due_from].push_back(&each);
-    } else if (state.was_held) {
-      held.push_back(&each);
-    }
+  for (shard_id id = 0; has_orphans && id < shards_.size(); ++id) {
+    if (is_due(id)) orphaned[shards_[id].due_from].push_back(&assignments_[id]);
   }
-  reported_assignments reported{.serial = ++report_serial_,
-                                .held = [all = std::move(held)] { return in_batches(all); }};
+  // Only new connections need these, so they are built on demand, and once for all peers.
+  auto held = [this, is_due, built = std::optional<std::vector<assignment_batch>>()]() mutable {
+    if (built) return *built;
+    std::vector<const assignment*> all;
+    for (shard_id id = 0; id < shards_.size(); ++id) {
+      if (shards_[id].was_held && !is_due(id)) all.push_back(&assignments_[id]);
+    }
+    return built.emplace(in_batches(all));
+  };
+  reported_assignments reported{.serial = ++report_serial_, .held = std::move(held)};
   for (const auto& [due_from, due] : orphaned)
     reported.orphaned[due_from] = in_batches(due);
   return reported;
@@ -195,20 +209,29 @@ void replicator::compute_targets() {
     by_name[each->name] = {each->name, share, each->zone, each->id, each->claims};
   }
   std::vector<ring_node> nodes;
-  for (auto& [name, node] : by_name)
-    nodes.push_back(std::move(node));
-  ring_.assign(std::move(nodes));
+  for (auto& [name, node] : by_name) {
+    if (!node.weight.owns_nothing() || node.claims != ring_claims{})
+      nodes.push_back(std::move(node));
+  }
+  // A node joins and leaves with the weight 0, so half of all views leave the ring as it is.
+  const unsigned count = std::ranges::max_element(members, {}, &node_record::replicas)->replicas;
+  if (count == replica_count_ && nodes == ring_nodes_) return;
+  replica_count_ = count;
+  ring_nodes_ = std::move(nodes);
+  ring_.assign(ring_nodes_);
 
-  replica_count_ = std::ranges::max_element(members, {}, &node_record::replicas)->replicas;
   const ring_snapshot ring = ring_.snapshot();
-  counts_ = {};
-  placed_replicas_ = replica_count_;
+  std::vector<const ring_node*> buffer(count);
+  placed_replicas_ = count;
   for (shard_id id = 0; id < shards_.size(); ++id) {
-    shards_[id].targets = {};
     const std::uint32_t start = id << (32 - context_.settings.shard_bits);
-    for (const ring_node* replica : ring.owners_at(start, replica_count_))
+    const std::span found(buffer.data(), ring.owners_at(start, buffer));
+    placed_replicas_ = std::min(placed_replicas_, found.size());
+    if (std::ranges::equal(found, shards_[id].targets, {}, &ring_node::epoch)) continue;
+    count_shard(id, -1);
+    shards_[id].targets = {};
+    for (const ring_node* replica : found)
       shards_[id].targets.push_back(replica->epoch);
-    placed_replicas_ = std::min(placed_replicas_, shards_[id].targets.size());
     count_shard(id, 1);
   }
 }
@@ -224,13 +247,14 @@ void replicator::on_settled() {
   std::set<node_id> senders;
   for (shard_id id = 0; id < shards_.size(); ++id) {
     const replica_list& targets = shards_[id].targets;
+    if (assignments_[id].replicas == targets && !shards_[id].outgoing) continue;
     const replica_list alive = survivors(assignments_[id].replicas);
     const node_id successor = !alive.empty() ? alive[0] : !targets.empty() ? targets[0] : 0;
     if (!std::ranges::all_of(targets, [&](auto each) { return contains(alive, each); })) {
       senders.insert(successor);
     }
     if (successor != group_.self()) continue;
-    if (assignments_[id].replicas != targets || shards_[id].outgoing) busy_shards_.insert(id);
+    busy_shards_.insert(id);
     if (assignments_[id].owner() == successor) continue;
     if (alive.empty() && assignments_[id].term != 0) {
       context_.entries.clear(id);  // An incomplete copy may lack acknowledged writes.
@@ -453,19 +477,9 @@ replica_list replicator::survivors(const replica_list& replicas) const {
 }
 
 std::vector<std::string> replicator::waiting_for() const {
-  std::set<node_id> ids;
-  for (const assignment& each : assignments_) {
-    const shard_state& state = shards_[each.shard];
-    if (state.targets.empty() || each.replicas == state.targets) continue;
-    if (each.owner() == group_.self()) {
-      ids.insert(state.targets[0]);
-    } else if (contains(state.targets, group_.self())) {
-      ids.insert(each.owner());
-    }
-  }
   std::set<std::string> names;
   for (const node_record& each : group_.current().members) {
-    if (group_.settled() ? ids.contains(each.id) : group_.ping_timed_out(each.id))
+    if (group_.settled() ? moves_with_.contains(each.id) : group_.ping_timed_out(each.id))
       names.insert(each.name);
   }
   return {names.begin(), names.end()};
@@ -479,6 +493,13 @@ void replicator::count_shard(shard_id id, int sign) {
   if (held) counts_.held += sign;
   if (current.owner() == group_.self()) counts_.owned += sign;
   if (is_misplaced && (held || contains(targets, group_.self()))) counts_.moving += sign;
+  for (const node_id each : current.replicas)
+    add_to(held_by_, each, sign);
+  if (is_misplaced && current.owner() == group_.self()) {
+    add_to(moves_with_, targets[0], sign);
+  } else if (is_misplaced && contains(targets, group_.self())) {
+    add_to(moves_with_, current.owner(), sign);
+  }
 }
 
 void replicator::add_to_stats(cache_node_stats& out) const {

@@ -140,7 +140,8 @@ class replicator {
     std::ptrdiff_t moving = 0;
   };
 
-  /// Adds the shard to `counts_` if `sign` is 1, and removes it if `sign` is -1.
+  /// Adds the shard to `counts_`, `held_by_` and `moves_with_` if `sign` is 1, and removes it if
+  /// `sign` is -1.
   void count_shard(shard_id id, int sign);
 
   /// Computes on which nodes each shard belongs.
@@ -196,7 +197,11 @@ class replicator {
   /// Writes are paused until all members have confirmed the current view.
   bool awaits_settling_ = false;
   shard_counts counts_;
-  std::uint64_t report_serial_ = 0;  ///< The latest reported_assignments::serial.
+  std::map<node_id, int> held_by_;     ///< How many assignments list each node.
+  std::map<node_id, int> moves_with_;  ///< How many shards must move between us and each node.
+  std::vector<ring_node> ring_nodes_;  ///< The nodes of `ring_`.
+  std::optional<std::uint32_t> last_repair_;  ///< The latest shard_state::repaired_in.
+  std::uint64_t report_serial_ = 0;           ///< The latest reported_assignments::serial.
   /// How many nodes of the group have shards to copy. Each gets an equal part of
   /// `move_bytes_per_second`.
   std::int64_t sender_count_ = 1;
