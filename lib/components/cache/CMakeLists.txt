@@ -10,7 +10,7 @@ lifering_layer(cache_shards
 lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/single_flight.cpp loading/load_queue.cpp loading/record.cpp)
 
 lifering_layer(cache_node
-  SOURCES driver/network.cpp driver/node_driver.cpp driver/options.cpp
+  SOURCES driver/network.cpp driver/node_driver.cpp driver/options.cpp driver/port_checker.cpp driver/request_table.cpp
   LINKS lifering)
 lifering_layer(cache SOURCES driver/cache.cpp driver/cache_driver.cpp LINKS lifering)
 

@@ -2,12 +2,14 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
+#include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <set>
 
 #include "base/text.hpp"
 #include "base/threads/thread.hpp"
-#include "net/address.hpp"
+#include "cache/driver/clear_job.hpp"
+#include "cache/driver/node_metrics.hpp"
 
 namespace lifering::cache_detail {
 namespace {
@@ -20,9 +22,6 @@ constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
 /// At most one network error is logged in this interval.
 constexpr duration error_log_interval = 10s;
-/// When a peer drops our connections, we test whether its gossip port is closed; see
-/// on_handshake_aborted(). This is the least time between two such tests of one peer.
-constexpr duration port_check_pause = 5s;
 /// By default, the cache node listens at the gossip port plus this number.
 constexpr int default_port_offset = 1000;
 
@@ -42,85 +41,43 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
                                    monitor(members).local_address(), default_port_offset);
 }
 
-/// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.
-result<std::string> result_of(outcome ended, std::string body) {
-  const auto fail = [&](std::error_code code, const char* explanation) {
-    return failure(code, body.empty() ? explanation : std::move(body));
-  };
-  switch (ended) {
-    case outcome::done:
-      return body;
-    case outcome::moved:
-    case outcome::unavailable:
-      return fail(errc::unreachable,
-                  "shard is unavailable: either its replicas are not responding, or the cache "
-                  "has lost quorum");
-    case outcome::busy:
-      return fail(errc::busy, "too many pending requests; retry later");
-    case outcome::threw:
-      return fail(std::make_error_code(std::errc::io_error), "the store threw an exception");
-    case outcome::too_large:
-      return fail(std::make_error_code(std::errc::value_too_large),
-                  "the store's response exceeds the 16 MiB limit");
-    case outcome::unknown:
-      break;
-  }
-  return fail(errc::timed_out,
-              "timed out waiting for a response; the request may still be executed");
-}
-
 result<std::string> stopped_error() {
   return failure(errc::stopped, "the cache node has stopped");
 }
 
-/// Calls each callback in the list with its result, and empties the list.
-void deliver(auto& completions) {
-  for (auto& [done, ended] : completions)
-    done(std::move(ended));
-  completions.clear();
+failure wait_timeout_error(const machine& node, const std::string& awaited) {
+  const std::string_view difference = node.group().bootstrap().incompatibility();
+  if (!difference.empty()) return failure(errc::timed_out, std::string(difference));
+  const cache_node_stats state = node.stats();
+  std::string message = "timed out waiting for " + awaited;
+  if (state.shards_moving > 0)
+    message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
+  if (!state.serving) message += ". This node is not serving requests";
+  return failure(errc::timed_out, std::move(message));
 }
 
-/// Erases a key prefix from all shards, with one request for each shard. Only some requests run
-/// concurrently, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this
-/// object, whose destructor reports the result.
-class clear_job {
- public:
-  /// The limit for the requests that run concurrently. It grows with the number of shards, so that
-  /// the number of round trips does not.
-  static std::size_t max_parallel(const node_settings& settings) {
-    constexpr std::size_t round_trips = 32;
-    constexpr std::size_t min_parallel = 32;
-    const std::size_t wanted = (std::size_t{1} << settings.shard_bits) / round_trips;
-    const std::size_t share = std::min(wanted, settings.max_requests / 16);
-    return std::min(std::max(share, min_parallel), settings.max_requests);
+gossip_view read_gossip(cluster& members, const member& self, const std::string& port_service,
+                        std::string own_address) {
+  // may_bootstrap() must be called before members() below. It allows a new group once our join has
+  // ended, and the member list must then include all members that this join has found.
+  gossip_view gossip{.may_bootstrap = extension(members).may_bootstrap(),
+                     .isolated = monitor(members).connectivity() == connectivity::isolated,
+                     .awaits_name = extension(members).incumbent().has_value(),
+                     .own_address = std::move(own_address),
+                     .claims = {self.claims}};
+  if (self.phase == member_phase::serving && !gossip.awaits_name)
+    gossip.weight = self.weight.thousandths();
+  for (const member& each : members.members()) {
+    if (each.name == self.name) continue;
+    const auto service = each.services.find(port_service);
+    if (service == each.services.end()) {
+      gossip.all_have_address = false;
+    } else if (service->second != gossip.own_address) {
+      gossip.addresses.insert(service->second);
+    }
   }
-
-  clear_job(node_driver& driver, std::string prefix, std::function<void(result<>)> done)
-      : driver_(driver), prefix_(std::move(prefix)), done_(std::move(done)) {}
-  ~clear_job() { done_(outcome_); }
-
-  /// Records the result of the previous request, and sends the request for the next shard.
-  static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
-    base::unique_lock lock(self->mutex_);
-    if (!last) self->outcome_ = last;
-    if (!self->outcome_ || self->next_ >> self->driver_.settings().shard_bits != 0) return;
-    const shard_id shard = self->next_++;
-    lock.unlock();
-    self->driver_.submit({.kind = operation::clear,
-                          .shard = shard,
-                          .body = self->prefix_,
-                          .waits_for_deadline = true},
-                         [self](const result<>& ended) { proceed(self, ended); });
-  }
-
- private:
-  node_driver& driver_;
-  const std::string prefix_;
-  const std::function<void(result<>)> done_;
-  base::mutex mutex_;
-  shard_id next_ LIFERING_GUARDED_BY(mutex_) = 0;
-  result<> outcome_ LIFERING_GUARDED_BY(mutex_);
-};
+  return gossip;
+}
 
 }  // namespace
 
@@ -367,8 +324,7 @@ cache_node_stats node_driver::stats() {
 
 void node_driver::complete(call_id id, outcome ended, std::string body) {
   if (ended != outcome::done) ++counters_.failed;
-  completions_.emplace_back(std::move(replies_.extract(id).mapped()),
-                            result_of(ended, std::move(body)));
+  requests_.complete(id, result_of(ended, std::move(body)));
 }
 
 void node_driver::complete_many(call_id id, std::vector<response> responses) {
@@ -378,7 +334,7 @@ void node_driver::complete_many(call_id id, std::vector<response> responses) {
     if (each.result != outcome::done) ++counters_.failed;
     ended.push_back(result_of(each.result, std::move(each.body)));
   }
-  multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
+  requests_.complete_many(id, std::move(ended));
 }
 
 void node_driver::feed_machine(auto input) {
@@ -391,9 +347,7 @@ void node_driver::feed_machine(auto input) {
 }
 
 void node_driver::on_connected(node_id to) {
-  // on_handshake_aborted() pauses between its tests of whether a peer's process is gone. Clear
-  // those pauses, so that a later crash of this peer is detected without delay.
-  port_checks_.clear();
+  port_checker_.clear();  // So that a later crash of this peer is detected without a pause.
   feed_machine([&](machine& node) { node.group().connected(to); });
 }
 
@@ -410,31 +364,9 @@ void node_driver::on_port_closed(const std::string& address, instant dialed) {
   feed_machine([&](machine& node) { node.group().port_closed(address, dialed); });
 }
 
-// Finds out whether a peer that drops our connections is dead. Behind a proxy, a dead peer and an
-// unreachable one look the same: the proxy accepts our connection and then drops it. So we test the
-// peer's UDP gossip port, since datagrams bypass the proxy. The test is asynchronous, and the next
-// call for this address reads its result. If the port is closed, we report that the node's port is
-// closed too.
 void node_driver::on_handshake_aborted(const std::string& address, instant dialed) {
-  if (const port_check* last = find_or_null(port_checks_, address)) {
-    if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
-    if (last->is_closed.get()) {
-      on_port_closed(address, last->dialed);
-      return static_cast<void>(port_checks_.erase(address));
-    }
-    if (dialed < last->dialed + port_check_pause) return;
-  }
-  std::vector<lifering::member> known = monitor(cluster_).tombstones();
-  std::ranges::copy(cluster_.members(), std::back_inserter(known));
-  const auto owner = std::find_if(known.rbegin(), known.rend(), [&](const auto& each) {
-    return each.services.contains(port_service_) && each.services.at(port_service_) == address;
-  });
-  if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
-  const auto is_closed = std::make_shared<std::promise<bool>>();
-  port_checks_[address] = {dialed, is_closed->get_future()};
-  extension(cluster_).inspect(owner->address, [is_closed](const result<inspection>& found) {
-    is_closed->set_value(found && found->udp == errc::unreachable);
-  });
+  if (const auto closed_at = port_checker_.check(address, dialed))
+    on_port_closed(address, *closed_at);
 }
 
 void node_driver::on_source_rejected(const std::string& warning) {
@@ -498,8 +430,7 @@ void node_driver::run_iteration() {
   network_.flush();
   if (now >= next_maintenance_) maintain();
   set_timer(std::min(deadline, next_maintenance_));
-  deliver(completions_);
-  deliver(multi_completions_);
+  requests_.deliver();
 }
 
 bool node_driver::consume_cluster_change(instant now) {
@@ -550,34 +481,16 @@ void node_driver::maintain() {
   }
   next_maintenance_ = clock_now() + std::max(maintenance_interval,
                                              maintenance_interval_per_node * std::ssize(addresses));
-  std::erase_if(port_checks_, [&](const auto& each) { return !addresses.contains(each.first); });
+  port_checker_.keep_only(addresses);
   network_.maintain(std::move(addresses), std::move(commitments));
 }
 
 void node_driver::observe_cluster() {
-  // may_bootstrap() must be called before members() below. It allows a new group once our join has
-  // ended, and the member list must then include all members that this join has found.
-  gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
-                     .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
-                     .awaits_name = extension(cluster_).incumbent().has_value(),
-                     .own_address = own_address()};
   const lifering::member self = cluster_.self();
+  gossip_view gossip = read_gossip(cluster_, self, port_service_, own_address());
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
-  gossip.weight =
-      self.phase == member_phase::serving && !gossip.awaits_name ? self.weight.thousandths() : 0;
-  gossip.claims = {self.claims};
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
-
-  for (const lifering::member& each : cluster_.members()) {
-    if (each.name == self.name) continue;
-    const auto service = each.services.find(port_service_);
-    if (service == each.services.end()) {
-      gossip.all_have_address = false;
-    } else if (service->second != gossip.own_address) {
-      gossip.addresses.insert(service->second);
-    }
-  }
   gossip_ = std::move(gossip);
   next_maintenance_ = {};
 
@@ -624,10 +537,8 @@ void node_driver::advance_machine(instant now) {
   if (used_) machine_->note_first_use();
   if (leave_requested_) machine_->leave();
   submit_queued_requests(now);
-  for (auto& [reads, done] : multi_inbox_) {
-    multi_replies_.emplace(++last_call_id_, std::move(done));
-    machine_->submit_many(last_call_id_, std::move(reads));
-  }
+  for (auto& [reads, done] : multi_inbox_)
+    machine_->submit_many(requests_.add_many(std::move(done)), std::move(reads));
   multi_inbox_.clear();
   machine_->advance();
   const std::uint32_t round = machine_->group().current().round;
@@ -656,8 +567,7 @@ void node_driver::start_forwarder() {
 void node_driver::submit_queued_requests(instant now) {
   if (forwarder_) forwarder_->set_time(now);
   for (auto& [request, done] : inbox_) {
-    request.id = ++last_call_id_;
-    replies_.emplace(request.id, std::move(done));
+    request.id = requests_.add(std::move(done));
     forwarder_ ? forwarder_->submit(std::move(request)) : machine_->submit(std::move(request));
   }
   inbox_.clear();
@@ -680,18 +590,11 @@ void node_driver::check_waiters(instant now) {
     } else if (!reached && stopping_) {
       ended = stopped_error();
     } else if (!reached) {
-      const cache_node_stats state = machine_->stats();
-      std::string message = each.wanted == goal::left
-                                ? "timed out waiting for this cache node to hand off its entries"
-                                : "timed out waiting for the cache to rebalance";
-      if (state.shards_moving > 0)
-        message += " (" + std::to_string(state.shards_moving) + " shards still moving)";
-      if (!state.serving) message += ". This node is not serving requests";
-      const std::string_view difference = machine_->group().bootstrap().incompatibility();
-      if (!difference.empty()) message = difference;
-      ended = failure(errc::timed_out, std::move(message));
+      ended = wait_timeout_error(*machine_, each.wanted == goal::left
+                                                ? "this cache node to hand off its entries"
+                                                : "the cache to rebalance");
     }
-    completions_.emplace_back(std::move(each.done), std::move(ended));
+    requests_.defer(std::move(each.done), std::move(ended));
   }
 }
 
@@ -704,30 +607,7 @@ void node_driver::end_machine() {
 }
 
 void node_driver::add_metrics(std::vector<metric>& all) {
-  const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
-    all.push_back(
-        {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
-  };
-  const cache_node_stats state = stats();
-  add("cache_serving", false, state.serving,
-      "Whether this cache node can serve requests (1) or not (0).");
-  add("cache_shards_owned", false, state.shards_owned,
-      "Number of shards owned by this cache node.");
-  add("cache_shards_moving", false, state.shards_moving,
-      "Number of shards waiting to be transferred to or from this cache node.");
-  add("cache_moved_entries", true, state.entries_sent,
-      "Total number of entries that this cache node sent to new replicas.");
-  add("cache_shards_lost", true, state.shards_lost,
-      "Total number of shards that were recreated empty because all their replicas were lost.");
-  add("cache_forwarded_requests", true, state.forwarded,
-      "Total number of requests forwarded to another cache node.");
-  add("cache_request_failures", true, state.failed, "Total number of cache requests that failed.");
-  add("cache_entries", false, state.entries,
-      "Number of entries stored on this cache node, including backups.");
-  add("cache_bytes", false, state.bytes,
-      "Size of the entries stored on this cache node, in bytes.");
-  add("cache_evictions", true, state.evictions,
-      "Total number of unexpired entries evicted to free memory.");
+  add_node_metrics(settings().name, stats(), all);
 }
 
 void node_driver::set_timer(instant at) {

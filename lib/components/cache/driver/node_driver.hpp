@@ -8,22 +8,21 @@
 #include <asio/steady_timer.hpp>
 #include <chrono>
 #include <functional>
-#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/extension.hpp>
-#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
-#include <unordered_map>
 #include <utility>
 #include <vector>
 
 #include "base/threads/mutex.hpp"
 #include "cache/driver/network.hpp"
+#include "cache/driver/port_checker.hpp"
+#include "cache/driver/request_table.hpp"
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/store/read_gate.hpp"
@@ -105,12 +104,6 @@ class node_driver final : effects, component, network::listener {
     /// How often this node had been removed from its group when the wait began. If it is removed
     /// again during the wait, it drops its entries, so a leave has failed to hand them off.
     std::uint64_t resets;
-  };
-
-  /// A test whether a member's gossip port is closed, which would show that its process is gone.
-  struct port_check {
-    instant dialed;  ///< When we dialed the connection whose failure prompted the test.
-    std::shared_future<bool> is_closed;
   };
 
   void send(node_id to, const message& outgoing) override { network_.send(to, outgoing); }
@@ -219,14 +212,8 @@ class node_driver final : effects, component, network::listener {
   /// includes it until `allow_warning_until_`.
   std::string allow_warning_;
   instant allow_warning_until_{};
-  std::map<std::string, port_check> port_checks_;  ///< By the node's address.
-  /// The callbacks of the submit() and submit_many() calls that are in progress.
-  std::unordered_map<call_id, reply> replies_;
-  std::unordered_map<call_id, multi_reply> multi_replies_;
-  call_id last_call_id_ = 0;
-  /// The callbacks of ended requests with their results, to be called once `mutex_` is released.
-  std::vector<std::pair<reply, result<std::string>>> completions_;
-  std::vector<std::pair<multi_reply, read_results>> multi_completions_;
+  port_checker port_checker_{cluster_, port_service_};
+  request_table requests_;
 
   base::mutex mutex_;
   /// The statistics, which are kept here so that they outlive the state machine.

@@ -1,0 +1,56 @@
+// The requests behind node_driver::clear().
+#pragma once
+
+#include <algorithm>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "base/threads/mutex.hpp"
+#include "cache/driver/node_driver.hpp"
+
+namespace lifering::cache_detail {
+
+/// Erases a key prefix from all shards, with one request for each shard. Only some requests run
+/// concurrently, so that the limit `max_requests` isn't used up. Each holds a shared_ptr to this
+/// object, whose destructor reports the result.
+class clear_job {
+ public:
+  /// The limit for the requests that run concurrently. It grows with the number of shards, so that
+  /// the number of round trips does not.
+  static std::size_t max_parallel(const node_settings& settings) {
+    constexpr std::size_t round_trips = 32;
+    constexpr std::size_t min_parallel = 32;
+    const std::size_t wanted = (std::size_t{1} << settings.shard_bits) / round_trips;
+    const std::size_t share = std::min(wanted, settings.max_requests / 16);
+    return std::min(std::max(share, min_parallel), settings.max_requests);
+  }
+
+  clear_job(node_driver& driver, std::string prefix, std::function<void(result<>)> done)
+      : driver_(driver), prefix_(std::move(prefix)), done_(std::move(done)) {}
+  ~clear_job() { done_(outcome_); }
+
+  /// Records the result of the previous request, and sends the request for the next shard.
+  static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
+    base::unique_lock lock(self->mutex_);
+    if (!last) self->outcome_ = last;
+    if (!self->outcome_ || self->next_ >> self->driver_.settings().shard_bits != 0) return;
+    const shard_id shard = self->next_++;
+    lock.unlock();
+    self->driver_.submit({.kind = operation::clear,
+                          .shard = shard,
+                          .body = self->prefix_,
+                          .waits_for_deadline = true},
+                         [self](const result<>& ended) { proceed(self, ended); });
+  }
+
+ private:
+  node_driver& driver_;
+  const std::string prefix_;
+  const std::function<void(result<>)> done_;
+  base::mutex mutex_;
+  shard_id next_ LIFERING_GUARDED_BY(mutex_) = 0;
+  result<> outcome_ LIFERING_GUARDED_BY(mutex_);
+};
+
+}  // namespace lifering::cache_detail
