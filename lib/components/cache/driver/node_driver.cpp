@@ -16,21 +16,21 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// maintain() runs every `maintenance_interval`. It checks every connection, so a large group runs
-/// it less often: every `maintenance_interval_per_node` times the number of nodes.
+/// The periodic work runs every `maintenance_interval`. It checks every connection, so a large
+/// group runs it less often: every `maintenance_interval_per_node` times the number of nodes.
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
-/// At most one network error is logged in this interval.
-constexpr duration error_log_interval = 10s;
+/// How long our status mentions a connection that the allow list has rejected.
+constexpr duration allow_warning_time = 10s;
 /// By default, the cache node listens at the gossip port plus this number.
 constexpr int default_port_offset = 1000;
 
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
-  // Throw errc::not_started if the cluster was never started; the empty update() does that. A
-  // cluster that has started and then stopped is accepted, because the application can't prevent
-  // that: a peer can stop us at any moment, for example because our name is in use.
-  if (!monitor(members).running()) members.update({});
+  // Only a cluster that was never started has no port. One that has stopped is accepted, because
+  // that can happen at any moment, through no fault of the caller.
+  if (monitor(members).local_address().port == 0)
+    throw_if(problem{errc::not_started, make_error_code(errc::not_started).message()});
   const service_map services = members.self().services;
   if (services.contains(settings.name) || services.contains(lease_service_prefix + settings.name)) {
     throw_if(problem{errc::name_in_use,
@@ -39,6 +39,13 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
   }
   return stream_port::bind_address(settings.bind, monitor(members).settings(),
                                    monitor(members).local_address(), default_port_offset);
+}
+
+base::logger prefixed_log(const cluster& members, const std::string& name) {
+  const auto write = [&members, prefix = name + ": "](log_level level, std::string_view line) {
+    extension(members).log(level, prefix + std::string(line));
+  };
+  return {write, log_level::debug};  // The member's log applies the threshold.
 }
 
 result<std::string> stopped_error() {
@@ -89,6 +96,7 @@ node_driver::node_driver(cluster& members, memory_store& entries, cache_node_opt
       identity_{monitor(members).settings().cluster,
                 {std::move(given), shard_bits_of(members), entries.format()},
                 monitor(members).settings().keys},
+      log_(prefixed_log(members, settings().name)),
       network_(io_, monitor(members).settings(), bind_address(members, settings()), identity_,
                *this) {
   gossip_.own_address = own_address();
@@ -149,7 +157,7 @@ void node_driver::stop() {
   std::call_once(stopped_, [this] {
     {
       const base::unique_lock lock(mutex_);
-      stop_requested_ = stopping_ = true;
+      shutdown_ = shutdown::everything;
       schedule_iteration();
     }
     until_stop_.reset();
@@ -163,7 +171,7 @@ void node_driver::stop() {
 void node_driver::publish_address(const std::string& address) const try {
   cluster_.update({.services = service_entries(address)});
 } catch (const std::system_error& error) {
-  warn(error.what());
+  log_(log_level::warning, std::string("failed to advertise the cache address: ") + error.what());
 }
 
 service_map node_driver::service_entries(const std::string& address) const {
@@ -188,7 +196,7 @@ void node_driver::start_machine(rejoin_state carried_over) {
   machine_.emplace(machine_context{settings(), store_, *this, counters_, clock_now(), source_},
                    std::move(self), std::move(carried_over));
   machine_->observe(gossip_);
-  next_maintenance_ = {};
+  maintain_soon();
 }
 
 void node_driver::note_first_use() {
@@ -371,7 +379,7 @@ void node_driver::on_handshake_aborted(const std::string& address, instant diale
 
 void node_driver::on_source_rejected(const std::string& warning) {
   allow_warning_ = warning;
-  allow_warning_until_ = clock_now() + error_log_interval;
+  allow_warning_until_ = clock_now() + allow_warning_time;
   on_error(allow_warning_);
 }
 
@@ -397,16 +405,9 @@ void node_driver::on_messages(node_id from, std::vector<message>& messages) {
 }
 
 void node_driver::on_error(const std::string& explanation) {
-  if (clock_now() < next_error_log_) return;
-  next_error_log_ = clock_now() + error_log_interval;
-  warn(explanation);
-}
-
-void node_driver::warn(const std::string& explanation) const {
-  // The next comment lists parts of these warnings for tests/components/control/runbook.sh.
-  // Runbook: closed the connection to peer, blocked by a firewall, not getting a response,
-  // continued serving without this node, rejected by the allow list
-  extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
+  // Runbook: closed the connection to peer, blocked by a firewall, rejected by the allow list
+  limited_log_(warning_kind::network, log_level::warning, memory_store::clock::now(),
+               [&] { return explanation; });
 }
 
 // An iteration runs the state machine once, and writes the messages that it sends. Inputs that
@@ -428,8 +429,7 @@ void node_driver::run_iteration() {
   if (consume_cluster_change(now)) observe_cluster();
   const instant deadline = advance_node();
   network_.flush();
-  if (now >= next_maintenance_) maintain();
-  set_timer(std::min(deadline, next_maintenance_));
+  set_timer(std::min(deadline, maintain_if_due(now)));
   requests_.deliver();
 }
 
@@ -452,7 +452,7 @@ instant node_driver::advance_node() {
   }
   const instant now = clock_now();
   machine_ ? advance_machine(now) : submit_queued_requests(now);
-  if (!machine_ && forwarder_ && stop_requested_) {
+  if (!machine_ && forwarder_ && shutdown_ == shutdown::everything) {
     forwarder_->abort();
     forwarder_.reset();
     network_.stop();
@@ -465,11 +465,13 @@ instant node_driver::advance_node() {
 }
 
 // Tells the network which connections we need, and reports the node's condition to the cluster.
-void node_driver::maintain() {
+instant node_driver::maintain_if_due(instant now) {
   std::set<std::string> addresses;
   std::map<node_id, std::uint64_t> commitments;
   {
     const base::unique_lock lock(mutex_);
+    if (!machine_) return instant::max();
+    if (now < next_maintenance_) return next_maintenance_;
     const view& current = machine_->group().current();
     identity_.has_group = current.group_id != 0;
     addresses = machine_->group().addresses();
@@ -483,6 +485,7 @@ void node_driver::maintain() {
                                              maintenance_interval_per_node * std::ssize(addresses));
   port_checker_.keep_only(addresses);
   network_.maintain(std::move(addresses), std::move(commitments));
+  return next_maintenance_;
 }
 
 void node_driver::observe_cluster() {
@@ -492,23 +495,24 @@ void node_driver::observe_cluster() {
   phase_ = self.phase;
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
   gossip_ = std::move(gossip);
-  next_maintenance_ = {};
+  maintain_soon();
 
   const base::unique_lock lock(mutex_);
   machine_->set_time(clock_now());
   machine_->observe(gossip_);
   limit_reads_to_lease();
-  stopping_ = stopping_ || !running;
+  if (!running) shutdown_ = std::max(shutdown_, shutdown::machine);
 }
 
 void node_driver::report_to_cluster() {
   std::optional<node_condition> condition = machine_->report_condition();
   if (!condition) return;
-  if (!condition->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
-    next_unresponsive_log_ = clock_now() + error_log_interval;
-    const std::string names = base::name_list(condition->unresponsive);
-    warn("requests are not getting a response from " + names +
-         "; loading the affected keys locally instead");
+  if (!condition->unresponsive.empty()) {
+    limited_log_(warning_kind::unresponsive, log_level::warning, memory_store::clock::now(), [&] {
+      return "requests are not getting a response from " +
+             base::name_list(condition->unresponsive) +
+             "; loading the affected keys locally instead";
+    });
   }
   if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
@@ -522,9 +526,9 @@ void node_driver::report_to_cluster() {
 }
 
 void node_driver::rejoin() {
-  warn(
-      "the cache continued serving without this node, so local entries may be stale; discarding "
-      "them and rejoining");
+  log_(log_level::warning,
+       "the cache continued serving without this node, so local entries may be stale; discarding "
+       "them and rejoining");
   network_.close_connections();
   start_machine(machine_->end());
   if (forwarder_) forwarder_->abort();
@@ -542,13 +546,13 @@ void node_driver::advance_machine(instant now) {
   multi_inbox_.clear();
   machine_->advance();
   const std::uint32_t round = machine_->group().current().round;
-  if (std::exchange(seen_group_version_, round) != round) next_maintenance_ = {};
-  stopping_ = stopping_ || machine_->has_left();
+  if (std::exchange(seen_group_version_, round) != round) maintain_soon();
+  if (machine_->has_left()) shutdown_ = std::max(shutdown_, shutdown::machine);
   check_waiters(now);
   // The application may still make requests after a leave, even one that has timed out. The
   // forwarder passes them to the remaining nodes.
-  if (machine_->is_closed() || (stopping_ && leave_requested_)) start_forwarder();
-  if (stopping_) end_machine();
+  if (machine_->is_closed() || (shutdown_ != shutdown::none && leave_requested_)) start_forwarder();
+  if (shutdown_ != shutdown::none) end_machine();
   limit_reads_to_lease();
 }
 
@@ -577,7 +581,7 @@ void node_driver::submit_queued_requests(instant now) {
 void node_driver::check_waiters(instant now) {
   for (waiter& each : std::exchange(waiters_, {})) {
     const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
-    if (!reached && !stopping_ && now < each.deadline) {
+    if (!reached && shutdown_ == shutdown::none && now < each.deadline) {
       waiters_.push_back(std::move(each));
       continue;
     }
@@ -587,7 +591,7 @@ void node_driver::check_waiters(instant now) {
           errc::unreachable,
           "failed to hand off entries: this cache node was already removed from the cache by "
           "its peers");
-    } else if (!reached && stopping_) {
+    } else if (!reached && shutdown_ != shutdown::none) {
       ended = stopped_error();
     } else if (!reached) {
       ended = wait_timeout_error(*machine_, each.wanted == goal::left
@@ -601,7 +605,6 @@ void node_driver::check_waiters(instant now) {
 void node_driver::end_machine() {
   machine_->end();
   machine_.reset();
-  next_maintenance_ = instant::max();
   forwarder_ ? network_.keep_only_dialed() : network_.stop();
   extension(cluster_).report(*this, std::nullopt);
 }

@@ -19,6 +19,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/limited_log.hpp"
 #include "base/threads/mutex.hpp"
 #include "cache/driver/network.hpp"
 #include "cache/driver/port_checker.hpp"
@@ -94,6 +95,10 @@ class node_driver final : effects, component, network::listener {
   const node_settings& settings() const { return identity_.settings; }
 
  private:
+  /// What must end. After a leave, the forwarder outlives the state machine until stop().
+  enum class shutdown : std::uint8_t { none, machine, everything };
+  /// The kinds of repeated warnings, each with its own rate limit.
+  enum class warning_kind : std::uint8_t { network, unresponsive, count_ };
   /// The state that a caller of when_balanced() or leave() waits for.
   enum class goal : std::uint8_t { balanced, left };
   /// A pending call of when_balanced() or leave().
@@ -143,14 +148,15 @@ class node_driver final : effects, component, network::listener {
   /// deadline. After a leave, it does the same for `forwarder_`.
   instant advance_node();
   /// The periodic work: updates the set of connections, and reports our status to the cluster.
-  void maintain();
+  /// Returns when it is next due, which is never once the state machine has ended.
+  instant maintain_if_due(instant now);
+  void maintain_soon() { next_maintenance_ = instant::min(); }
   void set_timer(instant at);
   /// Announces this cache node's address to the other members by gossip.
   void publish_address(const std::string& address) const;
   /// Our entries in member::services. If `address` is empty, so are they, which removes them.
   service_map service_entries(const std::string& address) const;
   std::string own_address() const;
-  void warn(const std::string& explanation) const;
   void add_metrics(std::vector<metric>& all) override;
 
   /// Posts a call of run_iteration() to the node's thread, unless one is already pending.
@@ -187,6 +193,7 @@ class node_driver final : effects, component, network::listener {
   credentials identity_;
   /// The name in member::services under which each cache node publishes its address.
   const std::string port_service_ = port_service_prefix + settings().name;
+  const base::logger log_;       ///< The member's log, with this node's name in front of each line.
   lifering::listener listener_;  ///< Our subscription to the cluster's events.
 
   // Used on our thread only.
@@ -201,13 +208,11 @@ class node_driver final : effects, component, network::listener {
   gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
   /// The phase of our cluster member, as observe_cluster() last read it.
   member_phase phase_ = member_phase::joining;
-  instant next_maintenance_{};  ///< When maintain() is next due.
+  instant next_maintenance_{};  ///< When the periodic work is next due.
   /// The version of the group's member list that we last saw. When it changes, we update our
   /// connections immediately.
   std::uint32_t seen_group_version_ = 0;
-  instant next_error_log_{};  ///< The earliest time at which another network error is logged.
-  /// The earliest time for the next warning about unresponsive nodes.
-  instant next_unresponsive_log_{};
+  base::limited_log<warning_kind> limited_log_{log_};
   /// The latest warning about connections that the allow list has rejected. Our status report
   /// includes it until `allow_warning_until_`.
   std::string allow_warning_;
@@ -236,9 +241,7 @@ class node_driver final : effects, component, network::listener {
   /// The application has made a request, or has waited for the node.
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
   bool leave_requested_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;  ///< The state machine must end.
-  /// stop() has been called, so the forwarder must end as well as the state machine.
-  bool stop_requested_ LIFERING_GUARDED_BY(mutex_) = false;
+  shutdown shutdown_ LIFERING_GUARDED_BY(mutex_) = shutdown::none;
 
   /// Makes stop() do its work only once.
   std::once_flag stopped_;
