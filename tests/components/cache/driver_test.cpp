@@ -181,6 +181,16 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
   CHECK(values.stats().load_failures == 7);  // No error is cached.
 }
 
+TEST_CASE("a loader that throws errc::not_found has failed, so nothing is cached") {
+  group all;
+  caching_member& a = all.add(all.options_of("a"));
+  const auto load = [&](const std::string& key) { return a.values->get(key).or_throw(); };
+  cache derived(*a.node, "derived", load, {.load_timeout = 1min});
+  CHECK(derived.get("absent").error() == std::errc::io_error);
+  a.values->set("absent", "present").or_throw();
+  CHECK(derived.get("absent").value_or("") == "present");
+}
+
 TEST_CASE("shard placement follows zones, weights and drains, and clear() reaches all nodes") {
   group all;
   cache_node_options twice = long_node_timeouts();

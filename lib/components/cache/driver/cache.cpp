@@ -125,7 +125,9 @@ void pending_load::finish(loaded outcome) const {
 }
 
 void pending_load::fail(std::string message, std::error_code error) const {
-  if (error == errc::not_found) return finish(std::nullopt);
+  // The loader may pass this code on from another lookup, but our callers would take it to mean
+  // that their own key doesn't exist.
+  if (error == errc::not_found) error = std::make_error_code(std::errc::io_error);
   state_->end(failure(error, std::move(message)));
 }
 
