@@ -30,6 +30,8 @@ TEST_CASE("cache records keep their wire format, and survive a round trip") {
   check(plain, "01 0700000000000000 76");
   check({.content = record::kind::not_found, .version = 7}, "02 0700000000000000");
   check({.content = record::kind::value, .version = 7, .omits_value = true}, "21 0700000000000000");
+  check({.lock = load_lock{8, 9, instant(4000), true}},
+        "48 0000000000000000 0800000000000000 0900000000000000 a00f000000000000");
 
   record full = plain;
   full.refresh_at = instant(-1000);

@@ -330,6 +330,24 @@ TEST_CASE(
   CHECK(loads_for("afterwards") == 1);
 }
 
+TEST_CASE("after some keys have failed slowly, other keys are still loaded once and cached") {
+  simulated_cache cache(1, with_replicas(1), 2, {.load_timeout = 1s});
+  cache.loader_faults.fill(GENERATE(loader_fault::hangs, loader_fault::times_out));
+  cache.get_many(0, {"a", "b", "c"}, 100ms);
+  cache.get_many(1, {"d", "e", "f"}, 100ms);
+  cache.world.run_for(3s);
+  cache.loader_faults = {};
+  cache.loads = 0;
+  cache.load_time = 300ms;
+  for (int round = 0; round < 2; ++round) {
+    cache.get_many(0, numbered_keys(20));
+    cache.world.run_for(100ms);
+    cache.get_many(1, numbered_keys(20));
+    cache.world.run_for(1s);
+    CHECK(cache.loads == 20);
+  }
+}
+
 TEST_CASE(
     "while the database is down, members don't wait for each other's failed loads one by one") {
   simulated_cache cache(1, with_replicas(1), 6, {});

@@ -27,7 +27,7 @@ class loader_health {
   }
   void record_timeout() { record_failure(duration::max()); }
 
-  /// Whether other members should stop waiting for our loads, which keep failing slowly.
+  /// Whether our loads keep failing slowly. Our load locks are then preemptible.
   bool is_failing() const { return slow_failures_ >= max_slow_failures; }
 
   /// How long to delay a refresh, so that other members can take the load lock first. Otherwise a

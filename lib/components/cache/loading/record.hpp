@@ -39,6 +39,8 @@ struct load_lock {
   load_id id = 0;
   node_id holder = 0;
   instant deadline{};
+  /// The holder's loads keep failing, so a member whose loads don't may take the lock over.
+  bool is_preemptible = false;
 };
 
 /// The error with which a load of the key has failed.

@@ -213,18 +213,19 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
     attempt.poll_interval = std::min(2 * attempt.poll_interval, max_poll_interval);
     return set_alarm(fetch);
   }
-  // If our recent loads have failed slowly, we load without the lock, so that other members don't
-  // wait for yet another slow failure. The exception is a key with an expired result. There we take
-  // the lock, because only the lock's holder can report the failure that makes the owner serve the
-  // expired result again.
-  if (health_.is_failing() && !attempt.stale) return fall_back(fetch);
   acquire_lock(key, attempt.known_version, seen.lock ? seen.lock->id : 0, load_kind::locked,
                fetch.batch);
 }
 
+// If our loads fail as well, the cause is probably the database or certain keys. We then wait as
+// usual, because a second query would only add to the database's load.
+bool single_flight::may_take_over(const load_lock& lock) const {
+  return (lock.is_preemptible && !health_.is_failing()) || output_.was_removed(lock.holder);
+}
+
 bool single_flight::must_wait(const key_fetch& fetch, const record& seen,
                               instant requested_at) const {
-  if (seen.is_loading(requested_at) && !output_.was_removed(seen.lock->holder)) return true;
+  if (seen.is_loading(requested_at) && !may_take_over(*seen.lock)) return true;
   if (health_.is_backing_off(seen.lock ? seen.lock->id : fetch.attempt.seen_failure, now_))
     return true;
   // While we waited for another member, we may have begun a local load without the lock. If that
@@ -255,7 +256,7 @@ void single_flight::refresh(const std::string& key, batch_id batch) {
 void single_flight::acquire_lock(const std::string& key, load_id known_version, load_id replaced,
                                  load_kind kind, batch_id batch) {
   const load next{++last_id_, key, {}, kind};
-  const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
+  const load_lock lock{next.id, output_.own_id(), settings_.load_timeout, health_.is_failing()};
   loads_.hold_batch(batch);
   output_.submit(lock_request(key, cache_store::acquire(known_version, replaced, lock)),
                  [this, next, batch, requested_at = now_](const result<std::string>& response) {
