@@ -108,6 +108,7 @@ class simulated_cache {
   std::vector<detail::instant> database_workers;
   std::array<loader_fault, shard_simulator::host_count> loader_faults{};
   std::size_t loads = 0;
+  std::size_t failed_loads = 0;
   std::array<std::size_t, shard_simulator::host_count> loads_at{};
   std::size_t loader_calls = 0;
   std::size_t response_bytes = 0;
@@ -185,7 +186,10 @@ class simulated_cache {
       completed.got = std::move(found);
       completed.took = all.world.now - completed.began;
     }
-    void count_failed_load() override { all.world.trace.add(index); }
+    void count_failed_load() override {
+      ++all.failed_loads;
+      all.world.trace.add(index);
+    }
     load_id near_version(const std::string& key) override { return near[key].version; }
     std::optional<detail::loaded_value> near_value(const std::string& key,
                                                    load_id version) override {

@@ -272,6 +272,20 @@ TEST_CASE("queued loads whose callers have timed out or canceled are dropped") {
   CHECK(cache.loads_at[0] == 3);
 }
 
+TEST_CASE("loads that wait for a free loader beyond load_timeout don't fail, and are cached") {
+  simulated_cache cache(1, with_replicas(1), 1, {.load_timeout = 2s, .loaders = 2});
+  cache.load_time = 600ms;
+  const auto timeout = GENERATE(4s, 60s);
+  for (int round = 0; round < 2; ++round) {
+    for (const std::string& key : numbered_keys(12))
+      cache.get(0, key, timeout);
+    cache.world.run_for(5s);
+    CHECK(all_have_values(cache));
+    CHECK(cache.loads == 12);
+  }
+  CHECK(cache.failed_loads == 0);
+}
+
 TEST_CASE("a get waits for another member's load for half of its timeout, and then loads locally") {
   simulated_cache cache(1, with_replicas(1), 3, {});
   cache.loader_faults[0] = loader_fault::hangs;

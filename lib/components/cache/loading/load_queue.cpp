@@ -56,14 +56,19 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
       !std::ranges::all_of(waiting_calls_.back(), is_gone);
   loader_call next{++last_call_};
   for (const load_id id : takes_newest ? waiting_calls_.back() : waiting_calls_.front()) {
-    if (!is_gone(id)) next.loads.push_back(loads_.at(id));
+    if (!is_gone(id)) next.loads.push_back(start(id, now));
   }
   takes_newest ? waiting_calls_.pop_back() : waiting_calls_.pop_front();
-  for (load& each : next.loads) {
-    each.called_at = now;
-    started_.emplace_back(now, each.id);
-  }
   running_calls_.emplace(next.id, now);
+  return next;
+}
+
+const load& load_queue::start(load_id id, instant now) {
+  load& next = loads_.at(id);
+  next.called_at = now;
+  by_age_.erase({next.began, id});
+  by_age_.emplace(now, id);
+  started_.emplace_back(now, id);
   return next;
 }
 
@@ -74,7 +79,7 @@ void load_queue::end_call(std::uint64_t id) {
 std::optional<load> load_queue::take(load_id id) {
   auto found = loads_.extract(id);
   if (!found) return std::nullopt;
-  by_age_.erase({found.mapped().began, id});
+  by_age_.erase({found.mapped().timed_from(), id});
   while (!started_.empty() && !loads_.contains(started_.front().second))
     started_.pop_front();
   return std::move(found.mapped());

@@ -1,8 +1,9 @@
 // The loads of one cache on this member, from when they are queued until they end or are abandoned,
 // and the calls of the loader that work on them. It uses no clock and no thread.
 //
-// Invariant: nothing stays here beyond `load_timeout`, except for a count of the calls that hang.
-// So a loader that hangs makes neither the queue nor the number of threads grow without a bound.
+// Invariant: a load waits here for at most `load_timeout`, and then runs for at most as long. After
+// that, only a count of the calls that hang remains. So a loader that hangs makes neither the queue
+// nor the number of threads grow without a bound.
 #pragma once
 
 #include <cstddef>
@@ -31,12 +32,14 @@ enum class load_kind : std::uint8_t {
 /// One attempt to get a key's value from the application's loader function.
 struct load {
   bool has_lock() const { return kind != load_kind::fallback; }
+  /// From when `load_timeout` counts. It starts again when the load leaves the queue.
+  instant timed_from() const { return called_at.value_or(began); }
 
   load_id id = 0;
   std::string key{};
   instant began{};
   load_kind kind = load_kind::fallback;
-  instant called_at = forever;  ///< When it left the queue, and was passed to the loader.
+  std::optional<instant> called_at{};  ///< When it left the queue, and was passed to the loader.
 };
 
 /// One call of the application's loader function, which may load several keys.
@@ -54,8 +57,7 @@ class load_queue {
 
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
 
-  /// Queues a load, alone or with the others of its batch. Its `load_timeout` counts from
-  /// `queued.began`.
+  /// Queues a load, alone or with the others of its batch.
   void add(const load& queued, batch_id batch = 0);
 
   /// Delays the batch's call of the loader until the matching release_batch(). A batch is held
@@ -87,11 +89,13 @@ class load_queue {
     std::vector<load_id> loads{};
   };
 
+  /// Notes that the load is being passed to the loader, and returns it.
+  const load& start(load_id id, instant now);
   void queue_due_batches();
 
   const cache_options& settings_;
   std::map<load_id, load> loads_;
-  std::set<std::pair<instant, load_id>> by_age_;  ///< The ids in `loads_`, the oldest load first.
+  std::set<std::pair<instant, load_id>> by_age_;  ///< The ids in `loads_`, by timed_from().
   std::map<batch_id, load_batch> batches_;
   std::vector<batch_id> due_batches_;  ///< The next begin_call() queues a call for each of these.
   /// The calls of the loader that have yet to begin, each with the ids of its loads.

@@ -333,7 +333,7 @@ void single_flight::on_loaded(load ended, load_outcome outcome) {
     if (ended.has_lock()) begin_fill({std::move(ended), std::move(outcome), true});
     return;
   }
-  failed ? health_.record_failure(now_ - ended.began) : health_.record_success();
+  failed ? health_.record_failure(now_ - *ended.called_at) : health_.record_success();
   if (failed && stopped_) return abandon(std::move(ended));
   if (failed) output_.count_failed_load();
   if (ended.has_lock()) return begin_fill({std::move(ended), std::move(outcome)});
@@ -385,7 +385,7 @@ void single_flight::begin_fill(finished_load finished) {
     key_fetch& fetch = fetches_.at(ended.key);
     fetch.attempt.awaited = step::fill;
     fetch.attempt.filled = next;
-    fetch.attempt.filled_run_time = now_ - std::min(now_, ended.called_at);
+    fetch.attempt.filled_run_time = now_ - ended.called_at.value_or(now_);
     // Callers normally get the outcome once the owner has stored it. This loop shortens that wait
     // for the callers that have already used half of their timeout:
     // - If the outcome is recent enough (see is_recent_for()), the caller gets it now.
@@ -468,14 +468,18 @@ void single_flight::release_lock(const load& locked, std::string body) {
 // But if the key has an old result, which includes every refresh, we report a failure to the owner
 // instead. That report lets the owner serve the old result beyond its expiry.
 void single_flight::abandon(load overdue) {
-  if (!stopped_) output_.count_failed_load();
-  health_.record_timeout();
+  // A load that has only waited for a free loader says nothing about the loader.
+  const bool has_failed = overdue.called_at && !stopped_;
+  if (has_failed) {
+    output_.count_failed_load();
+    health_.record_timeout();
+  }
   if (!overdue.has_lock()) return on_fallback_dropped(overdue);
   if (!stopped_ && (overdue.kind == load_kind::refresh || fetches_.at(overdue.key).attempt.stale))
     return begin_fill({std::move(overdue),
                        failure(errc::timed_out, "the loader did not finish within load_timeout")});
   if (stopped_) release_lock(overdue);
-  health_.back_off_after(overdue, now_);
+  if (has_failed) health_.back_off_after(overdue, now_);
   if (overdue.kind == load_kind::refresh) return static_cast<void>(refreshes_.erase(overdue.key));
   retry_or_erase(fetches_.at(overdue.key));
 }
@@ -597,10 +601,12 @@ void single_flight::abandon_loads() {
 }
 
 void single_flight::advance() {
-  while (std::optional<load> overdue = loads_.take_overdue(now_))
-    abandon(*std::move(overdue));
+  // The callers come first. Between two attempts, a fetch would seem to wait for another member,
+  // and would begin a fallback load, whose value isn't cached.
   while (!alarms_.empty() && alarms_.begin()->first <= now_)
     on_alarm(*alarms_.begin()->second);
+  while (std::optional<load> overdue = loads_.take_overdue(now_))
+    abandon(*std::move(overdue));
   while (!delayed_tasks_.empty() && delayed_tasks_.begin()->first <= now_)
     delayed_tasks_.extract(delayed_tasks_.begin()).mapped()();
   send_lookups();
