@@ -825,6 +825,16 @@ TEST_CASE("the simulator finds a removed value if remove() doesn't wait for the 
   CHECK_THROWS_WITH(cache.verify(), "a removed value was returned");
 }
 
+TEST_CASE("a near copy expires with its entry") {
+  simulated_cache cache(1, with_replicas(1), 2, {.expiry = 2s, .near_time = 1min});
+  const std::string key = key_of(cache.world, 0);
+  for (const std::size_t loads : {1U, 1U, 2U}) {
+    cache.get(1, key);
+    cache.world.run_for(1100ms);
+    CHECK(cache.loads == loads);
+  }
+}
+
 TEST_CASE("concurrent gets of a key cause one load, even if its value is not cached") {
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   cache.load_time = 300ms;

@@ -177,7 +177,8 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
     }
     const node_id self = output_.own_id();
     if (seen.is_servable(requested_at) && (self == 0 || output_.owner_of(key) != self))
-      store_near_entry(key, *outcome, seen.version, requested_at + settings_.near_time);
+      store_near_entry(key, *outcome, seen.version,
+                       std::min(seen.served_until, requested_at + settings_.near_time));
     if (seen.wants_refresh(requested_at)) refresh(key, fetch.batch);
     return end_attempt(fetch, requested_at, *std::move(outcome), !missed && !fetch.fallback);
   }
