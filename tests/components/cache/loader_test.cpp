@@ -285,7 +285,7 @@ TEST_CASE("an expiry of 0 keeps nothing, milliseconds::max() never ends, and the
   world[0].set("key", "set").or_throw();
   CHECK(world[0].get("key").value() == (is_kept ? "set" : "3"));
   CHECK(detail::record::of("value", 1, milliseconds::max(), {}).served_until == detail::forever);
-  CHECK(detail::record::of("value", 1, {}, {}).served_until == std::chrono::hours{1});
+  CHECK(lifering::cache_options().expiry == std::chrono::hours{1});
 }
 
 TEST_CASE("set() replaces near cache entries, and is not overwritten by a load in progress") {

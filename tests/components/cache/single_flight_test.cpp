@@ -835,6 +835,17 @@ TEST_CASE("a near copy expires with its entry") {
   }
 }
 
+TEST_CASE("the default lifetime is spread over its last tenth, but an explicit one is exact") {
+  std::map<std::int64_t, int> expiries_by_minute;
+  for (detail::load_id id = 1; id <= 600; ++id) {
+    ++expiries_by_minute[(1h - detail::record::of("v", id, {}, {}).served_until) / 1min];
+    REQUIRE(detail::record::of("v", id, 1h, {}).served_until == 1h);
+  }
+  for (int minute = 0; minute < 6; ++minute)
+    CHECK(expiries_by_minute[minute] > 70);
+  CHECK(expiries_by_minute.size() == 6);
+}
+
 TEST_CASE("concurrent gets of a key cause one load, even if its value is not cached") {
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   cache.load_time = 300ms;
