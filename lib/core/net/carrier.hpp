@@ -88,6 +88,9 @@ class carrier {
     std::size_t max_datagram;  ///< Larger datagrams are dropped and counted.
     /// Whether a datagram_pool sends the datagrams, so that the carrier requires no UDP socket.
     bool has_pool = false;
+    /// The source address of a socket carrier that has only streams and listens at a wildcard. By
+    /// default, the system chooses.
+    endpoint wildcard_source{};
 
     /// Counts a datagram that could not be sent. If the error shows a problem of our own host, also
     /// calls the handler's datagram_failed(). Errors that concern only this datagram or its

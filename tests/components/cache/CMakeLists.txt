@@ -54,7 +54,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)
     add_library(unusual_host MODULE EXCLUDE_FROM_ALL unusual_host.cpp)
     foreach(case sidecar_broken_link sidecar_survivor_of_two sidecar_exits_first sidecar_and_allow_list
-        without_ipv6 bindv6only suspend wrong_clock)
+        sidecar_and_bound_address source_addresses without_ipv6 bindv6only suspend wrong_clock)
       lifering_add_test(cache.${case}
         COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts_test.py $<TARGET_FILE:lifering-cache-server>
           $<TARGET_FILE:unusual_host> ${case}

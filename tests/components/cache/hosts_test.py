@@ -24,15 +24,20 @@ DAY = 24 * 3600
 
 
 class Instance:
-    def __init__(self, number, options="", has_sidecar=False, wall_clock=0, v6only=False, **environment):
+    def __init__(self, number, options="", has_sidecar=False, wall_clock=0, v6only=False, advertise=None, seed="10.9.0.1",
+                 has_more_addresses=False, **environment):
         self.host, self.wall_clock = namespaces.Host(number, f"10.9.0.{number}"), wall_clock
+        advertise = advertise or self.host.ip
+        if has_more_addresses:
+            for address in f"10.9.0.10{number}/24", f"fd00::{number}/64 nodad", f"fd00::10{number}/64 nodad preferred_lft 0":
+                self.host.run(f"ip address add dev eth0 {address}")
         self.sidecar = has_sidecar and Sidecar(self.host, [7946, 8946])
         self.clocks, self.log = pathlib.Path(f"/run/clocks{number}"), pathlib.Path(f"/run/log{number}")
         self.clocks.write_bytes(struct.pack("qq", wall_clock, 0))
         self.host.run("tee /proc/sys/net/ipv6/bindv6only", str(int(v6only)))
-        words = f"--name c{number} --cluster test --advertise {self.host.ip} --clients [::]:11211 --threads 1 {options}".split()
+        words = f"--name c{number} --cluster test --advertise {advertise} --clients [::]:11211 --threads 1 {options}".split()
         environment = [f"{name}={value}" for name, value in {"LD_PRELOAD": sys.argv[2], "CLOCKS": self.clocks, **environment}.items()]
-        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words, *["--join", "10.9.0.1"] * (number > 1)),
+        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words, *["--join", seed] * (seed != advertise)),
                                      stdout=self.log.open("w"), stderr=subprocess.STDOUT)
 
     def wait_until_ready(self):
@@ -61,9 +66,13 @@ class Instance:
 
 def start(count, *arguments, **settings):
     instances = [Instance(number, *arguments, **settings).wait_until_ready() for number in range(1, count + 1)]
-    wait_until(lambda: all(each.stat("balanced") and each.stat("nodes") == count for each in instances), "all are balanced")
-    assert instances[0].stores(KEYS)
+    assert_one_cache(instances)
     return instances
+
+
+def assert_one_cache(instances):
+    wait_until(lambda: all(each.stat("balanced") and each.stat("nodes") == len(instances) for each in instances), "all are balanced")
+    assert instances[0].stores(KEYS)
 
 
 def sidecar_broken_link():
@@ -106,6 +115,25 @@ def sidecar_and_allow_list():
     status = [pathlib.Path(sys.argv[1]).with_name("lifering"), "status", "--at", "/run/first.sock"]
     for text in first.log.read_text, lambda: subprocess.run(status, text=True, capture_output=True).stdout:
         eventually(lambda: "connections from 127.0.0.6 are rejected" in text(), text)
+
+
+def sidecar_and_bound_address():
+    """Instances that bind to one address, and therefore connect from it, form a cache behind sidecars."""
+    assert_one_cache([Instance(n, f"--bind 10.9.0.{n}:7946", has_sidecar=True).wait_until_ready() for n in (1, 2)])
+
+
+def source_addresses():
+    """The cache connects from the address of gossip, even if the system prefers another, unless the IP family differs."""
+    instances = []
+    for family, peers in ("10.9.0.10{}", ""), ("[fd00::10{}]", ""), ("10.9.0.10{}", "--peers [::]:9000"):
+        first = len(instances) + 1
+        for n in first, first + 1:
+            options = f"--bind {family.format(n)}:7946 --allow 10.9.0.96/27 --allow fd00::100/120 {peers}"
+            instances.append(Instance(n, options, advertise=family.format(n), seed=family.format(first),
+                                      has_more_addresses=True).wait_until_ready())
+        assert_one_cache(instances[-2:])
+    assert_one_cache([Instance(n, f"--peers {peers}:8946", seed="10.9.0.7", has_more_addresses=True).wait_until_ready()
+                      for n, peers in [(7, "10.9.0.7"), (8, "[fd00::8]")]])
 
 
 def without_ipv6():

@@ -26,6 +26,13 @@ message keepalive_message() {
   return {0, ack{}};
 }
 
+/// A node that listens at a wildcard connects from the same address as gossip. But if it advertises
+/// a separate address, its peers may be on another network, so the system chooses.
+endpoint wildcard_source(const options& member, const cache_node_options& settings) {
+  return settings.advertise.empty() ? endpoint::parse(member.bind).value_or(endpoint{})
+                                    : endpoint{};
+}
+
 std::span<std::uint8_t> as_bytes(std::span<char> text) {
   return {reinterpret_cast<std::uint8_t*>(text.data()), text.size()};
 }
@@ -135,7 +142,8 @@ network::network(asio::io_context& io, const lifering::options& member, const en
              [this](std::error_code error) {
                events_.on_error("failed to accept a connection from another cache node: " +
                                 error.message());
-             }}) {}
+             }},
+            wildcard_source(member, identity.settings)) {}
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;

@@ -42,9 +42,10 @@ class stream_port {
     return gossip;
   }
 
-  /// Listens at `bind`, or throws a std::system_error that names `option`.
+  /// Listens at `bind`, or throws a std::system_error that names `option`. If `bind` is a wildcard,
+  /// outgoing connections come from `wildcard_source`.
   stream_port(asio::io_context& io, const options& member, const endpoint& bind, const char* option,
-              handlers given)
+              handlers given, const endpoint& wildcard_source = {})
       : allow_(member.allow), handlers_(std::move(given)), strand_(io.get_executor()) {
     const auto accepted = [this](std::unique_ptr<net::connection> made, const endpoint& from) {
       if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
@@ -53,8 +54,14 @@ class stream_port {
                          " are rejected by the allow list (--allow). If this is the address of "
                          "a sidecar proxy, exclude lifering's ports from the service mesh");
     };
-    const net::carrier::settings with{
-        strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};
+    const net::carrier::settings with{.executor = strand_,
+                                      .pending = pending_,
+                                      .count = unused_counters_,
+                                      .datagrams = nullptr,
+                                      .accepted = accepted,
+                                      .accept_failed = handlers_.accept_failed,
+                                      .max_datagram = 0,
+                                      .wildcard_source = wildcard_source};
     const auto custom = member.transport ? member.transport->another_port() : nullptr;
     if (!custom && member.transport && member.transport->traits().authenticates_peers) {
       throw_if(problem{errc::invalid_option,

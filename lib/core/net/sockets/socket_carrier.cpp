@@ -28,10 +28,7 @@ class socket_carrier final : public carrier {
   datagram_port& datagrams() noexcept override { return *udp_; }
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
-    // The gossip port connects from its own address, so that peers see one source address for all
-    // our traffic. Other ports let the system choose.
-    const endpoint from = settings_.datagrams != nullptr ? local_ : endpoint{};
-    return tcp_connection::open(settings_.executor, from, to, settings_.pending, error);
+    return tcp_connection::open(settings_.executor, source_for(to), to, settings_.pending, error);
   }
 
   void start() override {
@@ -55,6 +52,16 @@ class socket_carrier final : public carrier {
   }
 
  private:
+  /// We connect from our own address, since allow lists and firewalls expect that one.
+  endpoint source_for(const endpoint& to) const {
+    if (settings_.datagrams != nullptr) return local_;
+    // A port other than gossip's may listen where it can't reach its peers from, such as on
+    // loopback behind a sidecar. The system then chooses.
+    const endpoint& from = local_.is_unspecified() ? settings_.wildcard_source : local_;
+    const bool can_reach = from.is_v4() == to.is_v4() && (to.is_loopback() || !from.is_loopback());
+    return can_reach ? from : endpoint{};
+  }
+
   void wait_for_connections() {
     if (!acceptor_.is_open()) return;
     acceptor_.async_wait(
