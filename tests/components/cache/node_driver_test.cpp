@@ -280,6 +280,39 @@ TEST_CASE("a node publishes the address from its advertise option") {
         "[2001:db8::1]:80");
 }
 
+TEST_CASE("a node that listens at gossip's IP address advertises the same IP address as gossip") {
+  const std::string bind = GENERATE("", "127.0.0.1:0", "0.0.0.0:0", "127.0.0.2:0");
+  member_with_node a({.name = "a",
+                      .cluster = "test",
+                      .bind = "127.0.0.1:0",
+                      .advertise = "127.0.0.9",
+                      .level = log_level::off},
+                     {.bind = bind}, entry_source::loader);
+  CHECK_THAT(a.member.self().services.at("lifering.port.cache"),
+             Catch::Matchers::StartsWith(bind == "127.0.0.2:0" ? "127.0.0.2:" : "127.0.0.9:"));
+}
+
+TEST_CASE("a shared or unreachable address is reported and logged, and forms no separate cache") {
+  nodes_in_memory nodes;
+  const bool is_shared = GENERATE(true, false);
+  const std::string expected = is_shared ? "\"b\" also advertises the address 192.0.2.1:80"
+                                         : "cannot connect to \"b\" at 192.0.2.2:80";
+  member_with_node a(nodes.options_of("a"), {.advertise = "192.0.2.1:80", .lease = 100ms},
+                     entry_source::loader);
+  member_with_node b(nodes.options_of("b"),
+                     {.advertise = is_shared ? "192.0.2.1:80" : "192.0.2.2:80"},
+                     entry_source::loader);
+  REQUIRE(eventually([&] {
+    const component_report report = a.report().value_or(component_report{});
+    return report.degraded && report.available && report.summary.ends_with(expected) &&
+           nodes.log.contains(expected);
+  }));
+  CHECK(!a.node.wait_balanced(300ms));
+  b.node.stop();
+  b.member.leave(long_wait).or_throw();
+  CHECK(eventually([&] { return a.report() && !a.report()->degraded; }));
+}
+
 TEST_CASE("repeated hits on owned and near cache entries take no lock, until the node stops") {
   nodes_in_memory nodes;
   const auto echo = [](const std::string& key) { return key; };

@@ -308,6 +308,13 @@ void network::send_back(node_id to, const message& outgoing) {
   if (const connection_ptr* found = find_or_null(incoming_, to)) (*found)->send(outgoing);
 }
 
+std::set<std::string> network::connected_addresses() const {
+  std::set<std::string> addresses;
+  for (const auto& [id, each] : outgoing_)
+    addresses.insert(each->address);
+  return addresses;
+}
+
 void network::flush() {
   for (const connection_ptr& each : connections_) {
     if (each->frames.peer() != 0) each->write();

@@ -70,6 +70,8 @@ class network {
   void send_back(node_id to, const message& outgoing);
   /// Whether we have an established outgoing connection to that node.
   bool has_dialed(node_id to) const { return outgoing_.contains(to); }
+  /// The addresses to which we have such a connection.
+  std::set<std::string> connected_addresses() const;
   /// Writes the messages that send() and send_back() have buffered.
   void flush();
   void close_connections();

@@ -63,8 +63,10 @@ failure wait_timeout_error(const machine& node, const std::string& awaited) {
   return failure(errc::timed_out, std::move(message));
 }
 
-gossip_view read_gossip(cluster& members, const member& self, const std::string& port_service,
-                        std::string own_address) {
+/// Returns what the state machine needs to know, and the addresses that should be working.
+std::pair<gossip_view, address_names> read_gossip(cluster& members, const member& self,
+                                                  const std::string& port_service,
+                                                  std::string own_address) {
   // may_bootstrap() must be called before members() below. It allows a new group once our join has
   // ended, and the member list must then include all members that this join has found.
   gossip_view gossip{.may_bootstrap = extension(members).may_bootstrap(),
@@ -74,16 +76,24 @@ gossip_view read_gossip(cluster& members, const member& self, const std::string&
                      .claims = {self.claims}};
   if (self.phase == member_phase::serving && !gossip.awaits_name)
     gossip.weight = self.weight.thousandths();
+  address_names monitored;
   for (const member& each : members.members()) {
     if (each.name == self.name) continue;
     const auto service = each.services.find(port_service);
     if (service == each.services.end()) {
       gossip.all_have_address = false;
-    } else if (service->second != gossip.own_address) {
-      gossip.addresses.insert(service->second);
+      continue;
     }
+    const std::string& address = service->second;
+    // A member that has both of our addresses is a dead predecessor. Any other member counts, even
+    // if it advertises our cache address, or each of us would bootstrap a separate cache.
+    if (address == gossip.own_address && each.address == self.address) continue;
+    gossip.addresses.insert(address);
+    // The node of a draining member may have left already.
+    if (!gossip.isolated && each.phase != member_phase::draining)
+      monitored.emplace(address, each.name);
   }
-  return gossip;
+  return {std::move(gossip), std::move(monitored)};
 }
 
 }  // namespace
@@ -180,7 +190,8 @@ service_map node_driver::service_entries(const std::string& address) const {
 }
 
 std::string node_driver::own_address() const {
-  return network_.port().advertised(settings().advertise, cluster_.self().address);
+  return network_.port().advertised(settings().advertise, monitor(cluster_).local_address(),
+                                    cluster_.self().address);
 }
 
 void node_driver::start_machine(rejoin_state carried_over) {
@@ -490,11 +501,12 @@ instant node_driver::maintain_if_due(instant now) {
 
 void node_driver::observe_cluster() {
   const lifering::member self = cluster_.self();
-  gossip_view gossip = read_gossip(cluster_, self, port_service_, own_address());
+  auto [gossip, monitored] = read_gossip(cluster_, self, port_service_, own_address());
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
   gossip_ = std::move(gossip);
+  monitored_addresses_ = std::move(monitored);
   maintain_soon();
 
   const base::unique_lock lock(mutex_);
@@ -504,9 +516,27 @@ void node_driver::observe_cluster() {
   if (!running) shutdown_ = std::max(shutdown_, shutdown::machine);
 }
 
+std::optional<address_problem> node_driver::check_addresses() {
+  auto found = address_monitor_.check(gossip_.own_address, monitored_addresses_,
+                                      network_.connected_addresses(), machine_->group().current(),
+                                      clock_now());
+  if (found) {
+    limited_log_(warning_kind::address, log_level::warning, memory_store::clock::now(), [&] {
+      return found->text + "; each cache node requires a unique, reachable address";
+    });
+  }
+  return found;
+}
+
 void node_driver::report_to_cluster() {
   std::optional<node_condition> condition = machine_->report_condition();
-  if (!condition) return;
+  const std::optional<address_problem> bad_address = check_addresses();
+  if (bad_address) {
+    if (!condition) condition = {.available = true, .settled = true, .summary = "not used yet"};
+    condition->summary += ", " + bad_address->text;
+    condition->degraded |= bad_address->splits_cache;
+  }
+  if (!condition) return extension(cluster_).report(*this, std::nullopt);
   if (!condition->unresponsive.empty()) {
     limited_log_(warning_kind::unresponsive, log_level::warning, memory_store::clock::now(), [&] {
       return "requests are not getting a response from " +
@@ -516,13 +546,13 @@ void node_driver::report_to_cluster() {
   }
   if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
-      *this,
-      component_report{.available = condition->available,
-                       .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
-                       .waiting_for = std::move(condition->waiting_for),
-                       .summary = std::move(condition->summary),
-                       .degraded = condition->degraded,
-                       .warning = condition->lacks_replicas});
+      *this, component_report{
+                 .available = condition->available,
+                 .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
+                 .waiting_for = std::move(condition->waiting_for),
+                 .summary = std::move(condition->summary),
+                 .degraded = condition->degraded,
+                 .warning = condition->lacks_replicas || (bad_address && !condition->degraded)});
 }
 
 void node_driver::rejoin() {

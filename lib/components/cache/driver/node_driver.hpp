@@ -21,6 +21,7 @@
 
 #include "base/limited_log.hpp"
 #include "base/threads/mutex.hpp"
+#include "cache/driver/address_monitor.hpp"
 #include "cache/driver/network.hpp"
 #include "cache/driver/port_checker.hpp"
 #include "cache/driver/request_table.hpp"
@@ -98,7 +99,7 @@ class node_driver final : effects, component, network::listener {
   /// What must end. After a leave, the forwarder outlives the state machine until stop().
   enum class shutdown : std::uint8_t { none, machine, everything };
   /// The kinds of repeated warnings, each with its own rate limit.
-  enum class warning_kind : std::uint8_t { network, unresponsive, count_ };
+  enum class warning_kind : std::uint8_t { network, unresponsive, address, count_ };
   /// The state that a caller of when_balanced() or leave() waits for.
   enum class goal : std::uint8_t { balanced, left };
   /// A pending call of when_balanced() or leave().
@@ -182,6 +183,8 @@ class node_driver final : effects, component, network::listener {
   void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
   /// Tells the cluster whether this node is serving, and whether it still has shards to move.
   void report_to_cluster() LIFERING_REQUIRES(mutex_);
+  /// Logs and returns a problem with the advertised addresses, if there is one.
+  std::optional<address_problem> check_addresses() LIFERING_REQUIRES(mutex_);
   /// Destroys the state machine, and closes the connections that the forwarder doesn't need.
   void end_machine() LIFERING_REQUIRES(mutex_);
 
@@ -217,6 +220,9 @@ class node_driver final : effects, component, network::listener {
   /// includes it until `allow_warning_until_`.
   std::string allow_warning_;
   instant allow_warning_until_{};
+  address_names monitored_addresses_;  ///< As observe_cluster() last read them.
+  /// Its grace period lets gossip remove a crashed member first.
+  address_monitor address_monitor_{10 * settings().lease};
   port_checker port_checker_{cluster_, port_service_};
   request_table requests_;
 

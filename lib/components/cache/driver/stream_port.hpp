@@ -73,12 +73,15 @@ class stream_port {
                     : net::open_sockets(bind, option, with, carrier_));
   }
 
-  /// The address at which peers reach us: `advertise`, or else the port's own, with the IP address
-  /// of `member` in place of a wildcard.
-  std::string advertised(const std::string& advertise, const endpoint& member) const {
+  /// The address at which peers reach us: `advertise`, or else the port's own. If the port listens
+  /// at a wildcard or at the same IP address as gossip, peers reach it at gossip's advertised IP
+  /// address, which differs behind NAT.
+  std::string advertised(const std::string& advertise, const endpoint& gossip_bound,
+                         const endpoint& gossip_advertised) const {
     if (!advertise.empty()) return endpoint::parse(advertise)->to_string();
     const endpoint bound = carrier_->local();
-    endpoint at = bound.is_unspecified() ? member : bound;
+    const bool follows_gossip = bound.is_unspecified() || bound.bytes == gossip_bound.bytes;
+    endpoint at = follows_gossip ? gossip_advertised : bound;
     at.port = bound.port;
     return at.to_string();
   }
