@@ -2,7 +2,8 @@
 
 # These two need no socket and no thread. The simulator links them alone.
 lifering_layer(cache_shards
-  SOURCES store/lru_table.cpp store/memory_store.cpp wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
+  SOURCES store/eviction_policy.cpp store/item.cpp store/item_table.cpp store/memory_store.cpp
+    wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
     group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/group_view.cpp
     group/lease.cpp group/route_table.cpp group/split_brain.cpp
     shards/forwarder.cpp shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp

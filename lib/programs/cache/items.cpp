@@ -217,7 +217,7 @@ std::string item_store::put_item(shard_id shard, const command& request, command
 // happens when values become larger: they don't fit into the gaps that evicted entries leave.
 // malloc_trim() returns only whole free pages to the system, so it is not always enough.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
-  bytes_written += 128;  // The approximate overhead of one entry.
+  bytes_written += charge_for({}, {});  // The overhead of one entry.
   const std::size_t headroom = std::max<std::size_t>(max_bytes_, 64 << 20);
   const usage in_use = used();
   written_since_check_ += bytes_written;

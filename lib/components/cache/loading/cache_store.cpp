@@ -61,14 +61,17 @@ instant cache_store::instant_of(clock::time_point time) {
 }
 
 record cache_store::find_record(shard_id shard, std::string_view key) {
-  const std::optional<entry> found = find(shard, key);
+  return record_of(find(shard, key));
+}
+
+record cache_store::record_of(const std::optional<entry>& found) {
   return found ? record::decode(found->value, instant_of(found->expires)) : record{};
 }
 
 bool cache_store::put_record(shard_id shard, std::string_view key, const record& next,
-                             instant expires) {
+                             instant expires, const retention& kept) {
   return put(shard, key, next.encode(expires),
-             expires == forever ? never : clock::time_point(expires));
+             expires == forever ? never : clock::time_point(expires), kept);
 }
 
 std::string cache_store::read(shard_id shard, std::string_view key, std::string_view request) {
@@ -83,26 +86,29 @@ std::string cache_store::write(shard_id shard, std::string_view key, std::string
   const instant now = time();
   const record given = record::decode(request, now);
   if (kind == verb::set) {
-    erase(shard, key);
-    if (given.is_servable(now)) put_record(shard, key, given, given.stale_until);
+    if (given.is_servable(now)) {
+      put_record(shard, key, given, given.stale_until, {.is_loaded = false});
+    } else {
+      erase(shard, key);
+    }
     return {};
   }
 
-  const record old = find_record(shard, key);
+  const record old = peek_record(shard, key);
   const bool has_that_lock = old.lock && old.lock->id == lock_id;
   if (kind == verb::acquire) {
     const bool needs_load = !old.is_servable(now) || now >= old.refresh_at;
     if (needs_load && (!old.is_loading(now) || has_that_lock))
       store_lock(shard, key, old, given.lock.value(), now);
-    return response_of(find_record(shard, key), known_version, now);
+    return response_of(peek_record(shard, key), known_version, now);
   }
   if (!has_that_lock) return {};
   store_outcome(shard, key, old, given, now);
-  return given.failure ? response_of(find_record(shard, key), 0, now) : record{}.encode(now);
+  return given.failure ? response_of(peek_record(shard, key), 0, now) : record{}.encode(now);
 }
 
 // Stores the record with a new load lock. The previous load's outcome stays in the record, since
-// members that waited for it may not have read it yet. The record is kept for at least twice the
+// members that waited for it may not have read it yet. The record is pinned for twice the
 // lock's duration, so that a load that ends after its deadline can still store its value.
 void cache_store::store_lock(shard_id shard, std::string_view key, record next,
                              const load_lock& lock, instant now) {
@@ -114,7 +120,8 @@ void cache_store::store_lock(shard_id shard, std::string_view key, record next,
   next.lock = lock;
   const instant lock_expires = lock.deadline + (lock.deadline - now);
   put_record(shard, key, next,
-             next.has_result() ? std::max(next.stale_until, lock_expires) : lock_expires);
+             next.has_result() ? std::max(next.stale_until, lock_expires) : lock_expires,
+             {.is_loaded = true, .pinned_until = clock::time_point(lock_expires)});
 }
 
 void cache_store::store_outcome(shard_id shard, std::string_view key, record next,

@@ -66,7 +66,8 @@ class cache_store final : public memory_store {
   /// Returns the key's record, which is valid until the store is next changed.
   record find_record(shard_id shard, std::string_view key);
   /// Returns false if the record is too large.
-  bool put_record(shard_id shard, std::string_view key, const record& next, instant expires);
+  bool put_record(shard_id shard, std::string_view key, const record& next, instant expires,
+                  const retention& kept = {.is_loaded = true});
 
   /// Looks up a key without the mutex, on any thread. Returns a hit if it finds a result that needs
   /// no refresh. Otherwise the caller must look again under the mutex.
@@ -77,6 +78,9 @@ class cache_store final : public memory_store {
 
  private:
   static instant instant_of(clock::time_point time);
+  static record record_of(const std::optional<entry>& found);
+  /// Like find_record(), but for the steps of a load, which must not count as reads of the entry.
+  record peek_record(shard_id shard, std::string_view key) { return record_of(peek(shard, key)); }
   /// Stores the record `next` with a new load lock, which gives one member the right to load the
   /// key.
   void store_lock(shard_id shard, std::string_view key, record next, const load_lock& lock,

@@ -285,16 +285,23 @@ void replicator::advance() {
 // Sends often-read entries to the backups again. Backups see no reads, so a full backup would
 // otherwise evict exactly those entries. Nothing waits for such a refresh, since it follows the
 // entry's last write on the same channel and has the same value.
+//
+// Like the copy of a shard, the refreshes are paced, so that a burst doesn't delay requests.
 void replicator::refresh_backups() {
-  for (const auto& [id, key] : context_.entries.keys_to_refresh()) {
+  const auto is_live_peer = [this](node_id id) {
+    return group_.channel_to(id) != nullptr && !group_.unresponsive(id);
+  };
+  const auto is_busy = [&](node_id id) { return is_live_peer(id) && !has_window_for(id); };
+  if (due_refreshes_.empty()) due_refreshes_ = context_.entries.keys_to_refresh();
+  for (; !due_refreshes_.empty(); due_refreshes_.pop_back()) {
+    const auto& [id, key] = due_refreshes_.back();
     const assignment& current = assignments_.at(id);
     if (current.owner() != group_.self()) continue;
+    if (std::ranges::any_of(current.replicas, is_busy)) return;
     update change{.shard = id, .term = current.term, .refresh = true};
     change.entries.add({key, context_.entries.save(id, key)});
     for (const node_id replica : current.replicas) {
-      const channel* to_peer = group_.channel_to(replica);
-      if (to_peer != nullptr && to_peer->backlog() < channel::max_backlog / 2)
-        group_.send(replica, change);
+      if (is_live_peer(replica)) group_.send(replica, change);
     }
   }
 }
@@ -377,8 +384,11 @@ void replicator::begin_queued_copies() {
 }
 
 bool replicator::may_copy_to(node_id to) const {
-  return rate_allows_copy() &&
-         group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
+  return rate_allows_copy() && has_window_for(to);
+}
+
+bool replicator::has_window_for(node_id to) const {
+  return group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
 }
 
 bool replicator::continue_copy(shard_id id) {

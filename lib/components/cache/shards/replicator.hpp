@@ -168,6 +168,8 @@ class replicator {
   void begin_queued_copies();
   /// Whether the rate limit and the connection's backlog allow copying more entries to that node.
   bool may_copy_to(node_id to) const;
+  /// Whether the connection's backlog alone allows that.
+  bool has_window_for(node_id to) const;
   /// Sends more of the shard to its new replica. Returns true once all of it is acknowledged.
   bool continue_copy(shard_id id);
   /// Sends the next few entries of a shard that is being copied to a new replica.
@@ -190,6 +192,8 @@ class replicator {
   std::set<shard_id> busy_shards_;
   /// For each node, the shards that wait to be copied to it, each with the term of its assignment.
   std::map<node_id, std::map<shard_id, std::uint64_t>> queued_copies_;
+  /// The keys that refresh_backups() has yet to send.
+  std::vector<std::pair<shard_id, std::string>> due_refreshes_;
   /// How many replicas each shard should have: the greatest number that any member is configured
   /// with.
   unsigned replica_count_ = 1;

@@ -3,7 +3,8 @@
 #include "cache/store/store.hpp"
 
 #include "base/system/clock_and_seed.hpp"
-#include "cache/store/lru_table.hpp"
+#include "cache/store/eviction_policy.hpp"
+#include "cache/store/item_table.hpp"
 #include "cache/store/read_gate.hpp"
 
 namespace lifering::cache_detail {
@@ -26,20 +27,51 @@ instant clock_bound() noexcept {
   return bound;
 }
 
-struct memory_store::table {
-  using item = lru_table::item;
+namespace {
 
-  /// The bytes that an entry costs beside its key and value: its header, its bucket, its heap slot
-  /// and the allocator's overhead.
-  static constexpr std::size_t overhead = 80;
+/// What the eviction policy knows about an entry. It accompanies the entry to other members.
+struct eviction_state {
+  /// The encoding has `time` in its low bits, as a distance from now in microseconds.
+  static constexpr std::uint64_t time_mask = (std::uint64_t{1} << 52) - 1;
+  static constexpr int reads_shift = 56;
+  static constexpr std::uint64_t main_flag = std::uint64_t{1} << 58;
+  static constexpr std::uint64_t pinned_flag = std::uint64_t{1} << 59;
+
+  std::uint64_t encode(base::time_point now) const {
+    const auto distance = std::chrono::floor<duration>(is_pinned ? time - now : now - time);
+    return static_cast<std::uint64_t>(std::clamp<std::int64_t>(distance.count(), 0, time_mask)) |
+           std::uint64_t{reads} << reads_shift | (is_main ? main_flag : 0) |
+           (is_pinned ? pinned_flag : 0);
+  }
+
+  static eviction_state decode(std::uint64_t bits, base::time_point now) {
+    const duration distance(bits & time_mask);
+    const bool has_pin = (bits & pinned_flag) != 0;
+    return {.time = has_pin ? now + distance : now - distance,
+            .reads = static_cast<std::uint8_t>(bits >> reads_shift & eviction_policy::max_reads),
+            .is_main = (bits & main_flag) != 0,
+            .is_pinned = has_pin};
+  }
+
+  base::time_point time;  ///< The last use, or for a pinned entry the end of the pin.
+  std::uint8_t reads = 0;
+  bool is_main = false;
+  bool is_pinned = false;
+};
+
+}  // namespace
+
+std::size_t memory_store::charge_for(std::string_view key, std::string_view value) noexcept {
+  return key.size() + value.size() + item_table::bytes_per_item + eviction_policy::bytes_per_item;
+}
+
+struct memory_store::table {
   /// The size of the header that save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
   /// The most keys that may wait to be sent to the backups again; see keys_to_refresh().
   static constexpr std::size_t max_refreshes = 16384;
-  /// Before the least recently used entry is evicted, it gets a second chance if it has been read
-  /// without the lock, since such reads don't update the LRU order. This limits how many entries
-  /// one eviction spares, so that it can't take long.
-  static constexpr int max_second_chances = 1024;
+  /// An item that is read this many generations after it was sent to the backups is sent again.
+  static constexpr std::uint16_t refresh_age = 2;
 
   explicit table(key_format format) : items(format) {}
 
@@ -54,43 +86,21 @@ struct memory_store::table {
   clock::time_point now() const { return read_clock ? read_clock() : clock::now(); }
 
   entry to_entry(const item& stored) const {
-    return {stored.value(), stored.expires, items.last_use(stored), stored.was_found};
+    return {stored.value(), stored.expires, stored.last_used, stored.was_found};
   }
 
   bool has_expired(const item& stored) const {
     return stored.expires != never && now() >= stored.expires;
   }
 
-  /// Lock-free readers must not touch the LRU heap, so they only store the time of their read in
-  /// the item, rounded up to a second. This function moves the item in the heap accordingly, and
-  /// returns whether there was such a read.
-  bool apply_noted_read(item& stored) {
-    if (stored.read_in_second == 0) return false;
-    const clock::time_point noted(std::chrono::seconds{stored.read_in_second.exchange(0)});
-    items.set_last_use(stored, std::max(items.last_use(stored), std::min(noted, next_use_time())));
-    return true;
-  }
-
-  item* least_recently_used() {
-    for (int i = 0; i < max_second_chances; ++i) {
-      if (!apply_noted_read(*items.least_recently_used())) break;
-    }
-    return items.least_recently_used();
-  }
-
   /// Whether the item should be sent to the backups again, so that they don't evict it.
   bool needs_refresh(const item& stored) const {
-    return has_backups && static_cast<std::uint16_t>(current_generation - stored.generation) >= 2;
-  }
-
-  /// Returns the current time, but never the same value twice, so that the LRU order is exact.
-  clock::time_point next_use_time() {
-    return latest_use = std::max(now(), latest_use + clock::duration{1});
+    return has_backups &&
+           static_cast<std::uint16_t>(current_generation - stored.generation) >= refresh_age;
   }
 
   /// Advances `current_generation` by one for each eighth of the memory limit that is written. This
-  /// estimates how close the backups, which fill as fast as we do, are to evicting an item. An item
-  /// that is read two or more generations after it was last sent to them is sent again.
+  /// estimates how close the backups, which fill as fast as we do, are to evicting an item.
   void count_written(std::size_t size) {
     const std::size_t generation_size = max_bytes / 8 + 1;
     written_in_generation += size;
@@ -99,33 +109,51 @@ struct memory_store::table {
     written_in_generation %= generation_size;
   }
 
-  bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
-           clock::time_point expires) {
+  bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point expires,
+           const eviction_state& state, clock::time_point time) {
     gate->close(shard);
     item* replaced = items.find(shard, key);
-    const std::size_t size = key.size() + value.size() + overhead;
-    const bool fits = size <= max_bytes && value.size() <= max_saved_size - saved_header_size;
-    if (fits) {
-      // A write often calls find() first, which may have queued this key for resending to the
-      // backups. Take the key off that queue, since the write itself goes to the backups.
-      if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
-      // Insert before evicting, since `key` and `value` may point into the evicted entries.
-      items.insert(shard, key, value, used, expires).generation = current_generation.load();
-      count_written(size);
-      bytes += size;
-      key_bytes += key.size();
-      ++entries;
+    const std::size_t size = charge_for(key, value);
+    if (size > max_bytes || key.size() > max_key_size ||
+        value.size() > max_saved_size - saved_header_size) {
+      if (replaced != nullptr) erase(*replaced);
+      return false;
     }
+    // A write often calls find() first, which may have queued this key for resending to the
+    // backups. Take the key off that queue, since the write itself goes to the backups.
+    if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
+    // Insert before evicting, since `key` and `value` may point into the evicted entries.
+    item& added = items.insert(shard, key, value, expires);
+    added.last_used = state.is_pinned ? time : state.time;
+    initialize(added, state, replaced);
+    count_written(size);
+    bytes += size;
+    key_bytes += key.size();
+    ++entries;
     if (replaced != nullptr) erase(*replaced);
-    evict_to_limit();
-    return fits;
+    // The policy learns of the item last, so that it can't choose it to make room for itself.
+    evict_to_limit(&added);
+    state.is_pinned ? policy.add_pinned(added, state.time)
+                    : policy.add(added, time, time - state.time);
+    return true;
   }
 
-  void evict_to_limit() {
+  /// A new item keeps what its key has earned so far.
+  void initialize(item& added, const eviction_state& state, const item* replaced) const {
+    added.is_main =
+        state.is_main || (replaced != nullptr ? replaced->is_main : policy.is_ghost(added));
+    added.reads = replaced != nullptr ? std::max(state.reads, replaced->reads.load()) : state.reads;
+    // The backups must learn of the first read, or a scan would evict their copies.
+    const bool awaits_first_read = !added.is_main && !state.is_pinned && added.reads == 0;
+    added.generation =
+        static_cast<std::uint16_t>(current_generation - (awaits_first_read ? refresh_age : 0));
+  }
+
+  void evict_to_limit(const item* added = nullptr) {
     while (bytes > max_bytes) {
       item* victim = items.next_to_expire();
-      if (victim == nullptr || !has_expired(*victim)) {
-        victim = least_recently_used();
+      if (victim == nullptr || victim == added || !has_expired(*victim)) {
+        victim = &policy.choose_victim(max_bytes, now());
         ++evictions;
       }
       erase(*victim);
@@ -134,15 +162,16 @@ struct memory_store::table {
 
   void erase(item& erased) {
     gate->close(erased.shard);
-    bytes -= erased.key_size + erased.value_size + overhead;
+    bytes -= charge_for(erased.key(), erased.value());
     key_bytes -= erased.key_size;
     --entries;
+    policy.remove(erased);
     items.erase(erased);
   }
 
   std::size_t max_bytes = 0;
-  lru_table items;
-  clock::time_point latest_use{};
+  item_table items;
+  eviction_policy policy;
   std::uint64_t written_in_generation = 0;
   read_gate* gate = nullptr;
   std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
@@ -176,11 +205,13 @@ void memory_store::set_limit(std::size_t max_bytes) {
 }
 
 std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
-  table::item* stored = table_->find(shard, key);
+  item* stored = table_->find(shard, key);
   if (stored == nullptr) return std::nullopt;
   const entry found = table_->to_entry(*stored);
   stored->was_found = true;
-  table_->items.set_last_use(*stored, table_->next_use_time());
+  const auto time = now();
+  stored->last_used.store(time, std::memory_order_relaxed);
+  table_->policy.touch(*stored, time);
   if (table_->needs_refresh(*stored) && table_->refreshes.size() < table::max_refreshes) {
     stored->generation = table_->current_generation.load();
     table_->refreshes.emplace_back(shard, key);
@@ -189,40 +220,48 @@ std::optional<memory_store::entry> memory_store::find(shard_id shard, std::strin
 }
 
 std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::string_view key) {
-  const table::item* stored = table_->find(shard, key);
+  const item* stored = table_->find(shard, key);
   return stored != nullptr ? std::optional(table_->to_entry(*stored)) : std::nullopt;
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
-                       clock::time_point expires) {
-  return table_->put(shard, key, value, table_->next_use_time(), expires);
+                       clock::time_point expires, const retention& kept) {
+  const auto time = now();
+  return table_->put(shard, key, value, expires,
+                     {.time = kept.pinned_until.value_or(time),
+                      .is_main = !kept.is_loaded,
+                      .is_pinned = kept.pinned_until.has_value()},
+                     time);
 }
 
 void memory_store::erase(shard_id shard, std::string_view key) {
-  if (table::item* stored = table_->items.find(shard, key)) table_->erase(*stored);
+  if (item* stored = table_->items.find(shard, key)) table_->erase(*stored);
 }
 
 memory_store::usage memory_store::used() const noexcept {
   return {table_->entries, table_->bytes, table_->evictions, table_->key_bytes};
 }
 
-// The format is two numbers of microseconds, and then the value. The first is the remaining
-// lifetime, or 0 if the entry doesn't expire. The second is the time since its last use.
+// The format is two numbers, and then the value. The first is the remaining lifetime in
+// microseconds, or 0 if the entry doesn't expire. The second is the eviction_state.
 std::optional<std::string> memory_store::save(shard_id shard, std::string_view key) {
-  table::item* stored = table_->find(shard, key);
+  item* stored = table_->find(shard, key);
   if (stored == nullptr) return std::nullopt;
-  table_->apply_noted_read(*stored);
-  const auto now = table_->next_use_time();
+  const auto now = table_->now();
   duration left{};
   if (stored->expires != never) {
     left = std::chrono::floor<duration>(stored->expires - now);
     if (left.count() <= 0) return std::nullopt;
   }
-  const auto age = std::chrono::floor<duration>(now - table_->items.last_use(*stored));
+  const eviction_state state{
+      .time = stored->is_pinned ? table_->policy.pinned_until(*stored) : stored->last_used.load(),
+      .reads = stored->reads,
+      .is_main = stored->is_main,
+      .is_pinned = stored->is_pinned};
   std::string saved;
   saved.reserve(table::saved_header_size + stored->value().size());
   append_number(saved, static_cast<std::uint64_t>(left.count()));
-  append_number(saved, static_cast<std::uint64_t>(age.count()));
+  append_number(saved, state.encode(now));
   saved += stored->value();
   return saved;
 }
@@ -230,14 +269,11 @@ std::optional<std::string> memory_store::save(shard_id shard, std::string_view k
 void memory_store::restore(shard_id shard, std::string_view key,
                            std::optional<std::string_view> saved) {
   if (!saved) return erase(shard, key);
-  const auto take_time = [&] {
-    constexpr duration longest = std::chrono::years{100};
-    return duration(std::min<std::uint64_t>(take_number(*saved), longest.count()));
-  };
-  const duration left = take_time();
-  const duration age = take_time();
-  const auto now = table_->next_use_time();
-  table_->put(shard, key, *saved, now - age, left.count() == 0 ? never : now + left);
+  constexpr duration longest = std::chrono::years{100};
+  const duration left(std::min<std::uint64_t>(take_number(*saved), longest.count()));
+  const auto now = table_->now();
+  const auto state = eviction_state::decode(take_number(*saved), now);
+  table_->put(shard, key, *saved, left.count() == 0 ? never : now + left, state, now);
 }
 
 std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
@@ -246,16 +282,16 @@ std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
 }
 
 std::vector<std::string> memory_store::keys(shard_id shard) {
-  const std::vector<table::item*> items = table_->items.items_of(shard);
+  const std::vector<item*> items = table_->items.items_of(shard);
   std::vector<std::string> all;
   all.reserve(items.size());
-  for (const table::item* each : items)
+  for (const item* each : items)
     all.emplace_back(each->key());
   return all;
 }
 
 void memory_store::clear(shard_id shard, std::string_view prefix) {
-  for (table::item* each : table_->items.items_of(shard)) {
+  for (item* each : table_->items.items_of(shard)) {
     if (each->key().starts_with(prefix)) table_->erase(*each);
   }
 }
@@ -266,14 +302,12 @@ void memory_store::prefetch(shard_id shard) const noexcept {
 
 memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_key& key,
                                                  clock::time_point now) {
-  table::item* stored = table_->items.find(shard, key);
+  item* stored = table_->items.find(shard, key);
   if (stored == nullptr || now >= stored->expires || table_->needs_refresh(*stored)) return {};
-  // Record the read for the LRU order. The item is written at most once a second, because each
-  // write invalidates it in the caches of the other CPUs.
-  const auto second =
-      static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
-  if (stored->read_in_second != second)
-    stored->read_in_second.store(second, std::memory_order_relaxed);
+  eviction_policy::note_read(*stored);
+  // Write at most once a second, because each write invalidates the item in other CPUs' caches.
+  if (now >= stored->last_used.load(std::memory_order_relaxed) + std::chrono::seconds{1})
+    stored->last_used.store(now, std::memory_order_relaxed);
   return {stored->value(), stored->expires};
 }
 

@@ -73,6 +73,15 @@ auto* find_or_null(Map& map, const typename Map::key_type& key) {
 class read_gate;
 struct hashed_key;
 
+/// How a full store treats an entry that is put; see eviction_policy.hpp.
+struct retention {
+  /// The entry was loaded for a reader, and is evicted early unless it is read again. That would be
+  /// wrong for a written entry, whose first reader is yet to come.
+  bool is_loaded = false;
+  /// Until then, the entry is evicted only if all others are pinned too. Afterwards it goes first.
+  std::optional<base::time_point> pinned_until{};
+};
+
 /// Holds one member's entries, and executes requests on them. Derive from it, and implement read()
 /// and write() with find(), put() and erase(), which take logarithmic time at most. Requests and
 /// responses are bytes whose format the derived class chooses.
@@ -82,12 +91,12 @@ struct hashed_key;
 /// request. They must therefore neither block nor call the node. If read() or write() throws, the
 /// request fails with std::errc::io_error. The other functions must not throw.
 ///
-/// Entries can expire. At the memory limit expired entries make room first, and then the least
-/// recently used ones.
+/// Entries can expire. At the memory limit expired entries make room first, and then those that
+/// eviction_policy chooses.
 ///
 /// An entry is sent to other members with its remaining lifetime and the time since its last use,
-/// so their clocks need not agree. Entries that are being read are sent to the backups again before
-/// those would evict them.
+/// so their clocks need not agree. It also keeps its queue and its count of reads. Entries that are
+/// being read are sent to the backups again before those would evict them.
 class memory_store {
  public:
   struct clock : base::monotonic_clock {
@@ -108,12 +117,15 @@ class memory_store {
   /// How full the store is.
   struct usage {
     std::size_t entries = 0;  ///< The number of stored entries.
-    /// The size of all keys and values, plus 80 bytes of overhead for each entry.
+    /// The sum of charge_for() over all entries.
     std::size_t bytes = 0;
     std::uint64_t evictions = 0;  ///< Entries that were removed to make room.
     /// The size of the keys alone. Moving a shard needs extra memory for a copy of its keys.
     std::size_t key_bytes = 0;
   };
+
+  /// The memory that an entry requires, including all overhead.
+  static std::size_t charge_for(std::string_view key, std::string_view value) noexcept;
 
   /// `max_bytes` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
   /// also be read without the node's lock; see read_gate.hpp.
@@ -135,15 +147,14 @@ class memory_store {
   /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
   void set_limit(std::size_t max_bytes);
 
-  /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
-  /// used.
+  /// Returns the key's entry, unless there is none or it has expired. Counts as a use of the entry.
   std::optional<entry> find(shard_id shard, std::string_view key);
   /// Like find(), but doesn't count as a use of the entry.
   std::optional<entry> peek(shard_id shard, std::string_view key);
   /// Sets the key's entry and returns true. If the value is too large for the memory limit or for
   /// save(), erases the key's entry instead and returns false.
   bool put(shard_id shard, std::string_view key, std::string_view value,
-           clock::time_point expires = never);
+           clock::time_point expires = never, const retention& kept = {});
   void erase(shard_id shard, std::string_view key);
 
   /// The current number and size of the entries. Unlike the other functions, this one may be called
@@ -161,7 +172,8 @@ class memory_store {
 
   /// Returns the keys whose entries the node should send to the backups again. Backups see no
   /// reads, so they would otherwise evict entries that are read often but seldom written. If the
-  /// group keeps backups, this is called at least four times in each `cache_node_options::lease`.
+  /// group keeps backups, this is called at least four times in each `cache_node_options::lease`,
+  /// unless earlier keys are still being sent.
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
 
   /// Controls which shards may be read without the lock. Before an entry changes, the store closes

@@ -1,7 +1,7 @@
 // The limits of the codec, the store and the requests, each tried exactly and one beyond.
 
 #include "cache/shards/multi_reads.hpp"
-#include "cache/store/lru_table.hpp"
+#include "cache/store/item_table.hpp"
 #include "cache/store/read_gate.hpp"
 #include "cache/wire/codec.hpp"
 #include "simulator.hpp"
@@ -151,9 +151,9 @@ TEST_CASE("numbers of any length survive the codec, and overlong encodings are r
 
 TEST_CASE("a store accepts an entry up to its memory limit and up to the size limit of save()") {
   register_store small(1000);
-  CHECK(small.put(0, "k", text(919)));
+  CHECK(small.put(0, "k", text(1000 - small.charge_for("k", ""))));
   CHECK(small.used().bytes == 1000);
-  CHECK(!small.put(0, "k", text(920)));
+  CHECK(!small.put(0, "k", text(1001 - small.charge_for("k", ""))));
 
   register_store large;
   CHECK(large.put(0, "k", text(max_saved_size - 16)));
@@ -165,7 +165,7 @@ TEST_CASE("an entry that expires within a microsecond is not saved, since 0 woul
   register_store entries;
   const register_store::clock::time_point now(1s);
   entries.replace_clock([now] { return now; });
-  entries.put(0, "k", "v", now + 1us);
+  entries.put(0, "k", "v", now + 999ns);
   CHECK(entries.peek(0, "k").has_value());
   CHECK(!entries.save(0, "k").has_value());
 }
@@ -173,15 +173,15 @@ TEST_CASE("an entry that expires within a microsecond is not saved, since 0 woul
 TEST_CASE(
     "a shard switches to a secret hash function when more than 16 keys collide in one bucket") {
   CHECK(lifering::detail::secret_hash()("key") != lifering::detail::secret_hash()("key"));
-  lru_table table;
-  std::vector<const lru_table::item*> items;
+  item_table table;
+  std::vector<const item*> items;
   const auto has_public_hash = [](auto* each) {
     return each->hash == hashed_key::of(each->key(), key_format::plain).hash;
   };
   for (int i = 0; items.size() < 17; ++i) {
     const std::string key = std::to_string(i);
     if (hashed_key::of(key, key_format::plain).hash % 32 != 0) continue;
-    items.push_back(&table.insert(0, key, "", {}, lru_table::time_point::max()));
+    items.push_back(&table.insert(0, key, "", item_table::time_point::max()));
     REQUIRE(std::ranges::all_of(items, has_public_hash) == (items.size() <= 16));
   }
 }
@@ -198,7 +198,7 @@ TEST_CASE("a store queues at most 16384 keys for resending to the backups") {
 }
 
 TEST_CASE("an eviction skips at most 1024 recently read entries") {
-  register_store entries(1100 * 84);
+  register_store entries(1100 * memory_store::charge_for("1000", ""));
   for (int i = 1000; i < 2100; ++i)
     entries.put(0, std::to_string(i), "");
   for (int i = 1000; i < 2100; ++i)

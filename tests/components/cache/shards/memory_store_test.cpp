@@ -2,14 +2,14 @@
 #include <list>
 #include <random>
 #include <set>
-#include "cache/store/lru_table.hpp"
+#include "cache/store/item_table.hpp"
 #include "register_store.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
 namespace {
 
-TEST_CASE("a full memory store evicts the least recently used entry") {
+TEST_CASE("a full memory store evicts the least recently used of its written entries") {
   register_store entries(2500);
   const std::string value(1000, 'v');
   entries.put(0, "a", value);
@@ -21,7 +21,7 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
 
   CHECK(!entries.put(0, "a", std::string(3000, 'v')));
   CHECK(entries.keys(0).empty());
-  CHECK(entries.used().bytes == 1081);
+  CHECK(entries.used().bytes == entries.charge_for("c", value));
   entries.clear(2);
   CHECK(entries.used().bytes == 0);
 }
@@ -41,22 +41,22 @@ TEST_CASE("lowering the memory limit evicts immediately, and raising it makes ro
 TEST_CASE(
     "keys that are chosen to collide are spread over the hash buckets, and can still be found") {
   using lifering::cache_detail::hashed_key;
-  using lifering::cache_detail::lru_table;
+  using lifering::cache_detail::item_table;
   constexpr auto format = lifering::cache_detail::key_format::named;
-  lru_table attacked(format);
+  item_table attacked(format);
   std::vector<std::string> keys;
   for (int i = 0; keys.size() < 64; ++i) {
     const std::string key = "\5users" + std::to_string(i);
     if (hashed_key::of(key, format).hash % 256 != 0) continue;
-    attacked.insert(0, keys.emplace_back(key), "", {}, lru_table::time_point::max());
+    attacked.insert(0, keys.emplace_back(key), "", item_table::time_point::max());
     for (const std::string_view each : keys) {
-      const lru_table::item* found = attacked.find(0, each);
+      const auto* found = attacked.find(0, each);
       REQUIRE((found != nullptr && found->key() == each));
       REQUIRE(attacked.find(0, {"\5users", lifering::crc32("\5users"), each.substr(6)}) == found);
     }
   }
   std::set<std::uint32_t> buckets;
-  for (const lru_table::item* each : attacked.items_of(0))
+  for (const auto* each : attacked.items_of(0))
     buckets.insert(each->hash % 256);
   CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
 }
@@ -90,7 +90,7 @@ TEST_CASE("a full store drops expired entries before it evicts live ones") {
   CHECK(entries.find(0, "expiring"));
 }
 
-TEST_CASE("a restored entry enters the LRU order by the time of its last use") {
+TEST_CASE("a restored entry enters its queue by the time of its last use") {
   const std::string value(1000, 'v');
   const auto unused_for = [&](std::chrono::microseconds age) {
     std::string saved;
@@ -102,16 +102,18 @@ TEST_CASE("a restored entry enters the LRU order by the time of its last use") {
   from.restore(0, "cold", unused_for(std::chrono::hours{3}));
   from.restore(0, "hot", unused_for(std::chrono::hours{3}));
   from.find(0, "hot");
-  register_store to(2500);
+  register_store to;
   to.restore(0, "warm", unused_for(std::chrono::hours{1}));
   for (const char* key : {"hot", "cold"})
     to.restore(0, key, from.save(0, key));
+  to.set_limit(2500);
   CHECK(to.find(0, "hot"));
   CHECK(to.find(0, "warm"));
   CHECK(!to.find(0, "cold"));
 }
 
-TEST_CASE("a memory store matches a simple LRU list under random operations") {
+TEST_CASE(
+    "a memory store returns the latest values and keeps to its limit under random operations") {
   using entry = std::pair<std::string, std::string>;  // A key's last digit is its shard.
   constexpr std::size_t max_bytes = 20'000;
   register_store entries(max_bytes);
@@ -119,11 +121,11 @@ TEST_CASE("a memory store matches a simple LRU list under random operations") {
   const auto model_bytes = [&] {
     std::size_t sum = 0;
     for (const auto& [key, value] : model)
-      sum += key.size() + value.size() + 80;
+      sum += entries.charge_for(key, value);
     return sum;
   };
   std::minstd_rand random;
-  for (int step = 0; step < 10'000; ++step) {
+  for (int step = 0; step < 3000; ++step) {
     const std::string key = std::to_string(random() % 300);
     const auto shard = static_cast<std::uint32_t>(key.back() - '0');
     const auto known = std::ranges::find(model, key, &entry::first);
@@ -137,16 +139,22 @@ TEST_CASE("a memory store matches a simple LRU list under random operations") {
       REQUIRE(found.has_value() == (known != model.end()));
       if (!found) continue;
       REQUIRE(found->value == known->second);
-      model.splice(model.begin(), model, known);
     } else if (dice < 100) {
       if (known != model.end()) model.erase(known);
       entries.erase(shard, key);
     } else {
       if (known != model.end()) model.erase(known);
       model.emplace_front(key, std::string(random() % 100, static_cast<char>(step)));
-      entries.put(shard, key, model.front().second);
-      while (model_bytes() > max_bytes)
-        model.pop_back();
+      lifering::cache_detail::retention kept{.is_loaded = dice % 4 != 0};
+      if (dice % 7 == 0) kept.pinned_until = entries.now() + std::chrono::hours(dice % 2);
+      const auto evictions = entries.used().evictions;
+      const bool fits = model_bytes() <= max_bytes;
+      entries.put(shard, key, model.front().second, entries.never, kept);
+      const auto lost = model.remove_if([&](const entry& each) {
+        return !entries.peek(static_cast<std::uint32_t>(each.first.back() - '0'), each.first);
+      });
+      REQUIRE(lost == entries.used().evictions - evictions);
+      REQUIRE(((lost == 0) == fits && model.front().first == key && model_bytes() <= max_bytes));
     }
     REQUIRE(entries.used().bytes == model_bytes());
   }

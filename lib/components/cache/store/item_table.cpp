@@ -1,4 +1,4 @@
-#include "cache/store/lru_table.hpp"
+#include "cache/store/item_table.hpp"
 
 #include <algorithm>
 #include <new>
@@ -17,20 +17,24 @@ constexpr std::size_t max_chain = 16;
 /// Most shards have few items, so starting with one cache line of buckets avoids most rebuilds.
 constexpr int min_bucket_bits = 3;
 
-using bucket_allocator = std::pmr::polymorphic_allocator<lru_table::item*>;
+using bucket_allocator = std::pmr::polymorphic_allocator<item*>;
 
 }  // namespace
 
-lru_table::~lru_table() {
-  for (const auto& each : by_use_.slots())
-    ::operator delete(each.entry);
+item_table::~item_table() {
+  for (const shard_index& index : shards_) {
+    for (item* next : index.buckets()) {
+      while (next != nullptr)
+        ::operator delete(std::exchange(next, next->next_in_bucket));
+    }
+  }
 }
 
-std::uint32_t lru_table::secret_hash_of(const hashed_key& key) const {
+std::uint32_t item_table::secret_hash_of(const hashed_key& key) const {
   return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.suffix)));
 }
 
-lru_table::item* lru_table::find(shard_id shard, const hashed_key& key) {
+item* item_table::find(shard_id shard, const hashed_key& key) {
   if (shard >= shards_.size() || shards_[shard].size == 0) return nullptr;
   const std::uint32_t hash = bucket_hash(shards_[shard], key);
   item* current = shards_[shard].bucket(hash);
@@ -44,24 +48,30 @@ lru_table::item* lru_table::find(shard_id shard, const hashed_key& key) {
   return current;
 }
 
-lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::string_view value,
-                                   time_point used, time_point expires) {
-  LIFERING_CHECK(std::in_range<std::uint32_t>(key.size() + value.size()));
+item& item_table::insert(shard_id shard, std::string_view key, std::string_view value,
+                         time_point expires) {
+  LIFERING_CHECK(std::in_range<std::uint16_t>(shard) && std::in_range<std::uint16_t>(key.size()) &&
+                 std::in_range<std::uint32_t>(value.size()));
   if (shard >= shards_.size()) shards_.resize(shard + 1);
   shard_index& index = shards_[shard];
-  if (index.size == index.buckets().size())
+  if (index.size == index.buckets().size()) {
     rebuild(shard, std::max(index.bucket_bits + 1, min_bucket_bits));
+  } else if (index.bucket_bits > min_bucket_bits && index.size < index.buckets().size() / 8 * 3) {
+    // The shards of a full store vary in size. Each would otherwise keep the buckets of its peak.
+    rebuild(shard, index.bucket_bits - 1);
+  }
   const std::uint32_t hash = bucket_hash(index, hashed_key::of(key, format_));
 
   auto* storage = static_cast<char*>(::operator new(sizeof(item) + key.size() + value.size()));
   key.copy(storage + sizeof(item), key.size());
   value.copy(storage + sizeof(item) + key.size(), value.size());
-  item* added = new (storage) item{shard, hash, static_cast<std::uint32_t>(key.size()),
-                                   static_cast<std::uint32_t>(value.size())};
+  item* added = new (storage) item{.hash = hash,
+                                   .value_size = static_cast<std::uint32_t>(value.size()),
+                                   .key_size = static_cast<std::uint16_t>(key.size()),
+                                   .shard = static_cast<std::uint16_t>(shard)};
   added->next_in_bucket = std::exchange(index.bucket(added->hash), added);
   added->expires = expires;
   ++index.size;
-  by_use_.add(*added, used);
   if (expires != time_point::max()) by_expiry_.add(*added, expires);
 
   std::size_t chain = 0;
@@ -72,7 +82,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   return *added;
 }
 
-void lru_table::erase(item& erased) noexcept {
+void item_table::erase(item& erased) noexcept {
   shard_index& index = shards_[erased.shard];
   item** link = &index.bucket(erased.hash);
   while (*link != &erased)
@@ -80,14 +90,13 @@ void lru_table::erase(item& erased) noexcept {
   *link = erased.next_in_bucket;
   // Free the buckets of an empty shard, which has probably moved to another node.
   if (--index.size == 0) free_buckets(std::exchange(index, {}));
-  by_use_.remove(erased);
-  if (erased.expiry_position != no_position) by_expiry_.remove(erased);
+  if (erased.expires != time_point::max()) by_expiry_.remove(erased);
   ::operator delete(&erased);
 }
 
 // Collects the first item of every bucket, then the second ones, and so on. That lets the CPU
 // fetch many items from memory in parallel.
-std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
+std::vector<item*> item_table::items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};
   const std::span<item*> buckets = shards_[shard].buckets();
   std::vector<item*> all(buckets.begin(), buckets.end());
@@ -98,7 +107,7 @@ std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   return all;
 }
 
-void lru_table::rebuild(shard_id shard, int bucket_bits) {
+void item_table::rebuild(shard_id shard, int bucket_bits) {
   const std::vector<item*> all = items_of(shard);
   shard_index& index = shards_[shard];
   item** const storage = bucket_allocator(&bucket_pool_).allocate(std::size_t{1} << bucket_bits);
@@ -113,40 +122,9 @@ void lru_table::rebuild(shard_id shard, int bucket_bits) {
   }
 }
 
-void lru_table::free_buckets(const shard_index& index) noexcept {
+void item_table::free_buckets(const shard_index& index) noexcept {
   if (index.first_bucket != nullptr)
     bucket_allocator(&bucket_pool_).deallocate(index.first_bucket, index.buckets().size());
-}
-
-void lru_table::heap::add(item& added, time_point time) {
-  LIFERING_CHECK(slots_.size() < no_position);
-  slots_.emplace_back();
-  sift(slots_.size() - 1, {time, &added});
-}
-
-void lru_table::heap::remove(item& removed) noexcept {
-  const slot last = slots_.back();
-  slots_.pop_back();
-  if (last.entry != &removed) sift(removed.*position_, last);
-}
-
-// Stores `moving` in the heap, starting at the vacant index `hole` and sifting up or down until the
-// heap is in order.
-void lru_table::heap::sift(std::size_t hole, slot moving) noexcept {
-  const auto fill_hole_from = [&](std::size_t from) {
-    slots_[hole] = slots_[from];
-    slots_[hole].entry->*position_ = static_cast<std::uint32_t>(hole);
-    hole = from;
-  };
-  while (hole > 0 && moving.time < slots_[(hole - 1) / 2].time)
-    fill_hole_from((hole - 1) / 2);
-  for (std::size_t child = 2 * hole + 1; child < slots_.size(); child = 2 * hole + 1) {
-    if (child + 1 < slots_.size() && slots_[child + 1].time < slots_[child].time) ++child;
-    if (moving.time <= slots_[child].time) break;
-    fill_hole_from(child);
-  }
-  slots_[hole] = moving;
-  moving.entry->*position_ = static_cast<std::uint32_t>(hole);
 }
 
 }  // namespace lifering::cache_detail

@@ -1,0 +1,69 @@
+// An entry of a memory_store as it lies in memory, and a heap of such items.
+#pragma once
+
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <string_view>
+
+#include "base/time.hpp"
+
+namespace lifering::cache_detail {
+
+/// The header of an entry. The bytes of the key and of the value follow it in the same allocation.
+///
+/// Readers without the lock use the atomic fields and those that are constant while their shard is
+/// open. They must not touch the bit fields or the positions.
+struct item {
+  std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
+  std::string_view value() const { return {key().data() + key_size, value_size}; }
+
+  item* next_in_bucket = nullptr;
+  std::uint32_t hash = 0;
+  std::uint32_t value_size = 0;
+  std::uint16_t key_size = 0;
+  std::uint16_t shard = 0;
+  /// When the item was last sent to the backups, on a counter that advances as the store fills.
+  /// It tells when the backups will soon evict the item; see count_written() in memory_store.cpp.
+  std::atomic<std::uint16_t> generation = 0;
+  std::atomic<std::uint8_t> reads = 0;  ///< How many more times eviction_policy spares the item.
+  bool is_main : 1 = false;  ///< It is in the main queue, or would be if it weren't pinned.
+  bool is_pinned : 1 = false;
+  bool was_found : 1 = false;         ///< Whether memory_store::find() has ever returned this item.
+  std::uint32_t queue_position = 0;   ///< The item's index in its queue of eviction_policy.
+  std::uint32_t expiry_position = 0;  ///< Its index in the heap by expiry, if it expires.
+  base::time_point expires = base::time_point::max();
+  std::atomic<base::time_point> last_used{};
+};
+
+/// A binary min-heap of items by a time. Each item knows its position in it.
+class item_heap {
+ public:
+  struct slot {
+    base::time_point time;
+    item* entry;
+  };
+
+  explicit item_heap(std::uint32_t item::*position) : position_(position) {}
+
+  void add(item& added, base::time_point time);
+  void remove(item& removed) noexcept;
+  void change(item& entry, base::time_point time) noexcept {
+    sift(entry.*position_, {time, &entry});
+  }
+  base::time_point time_of(const item& entry) const noexcept {
+    return slots_[entry.*position_].time;
+  }
+  item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().entry; }
+  std::size_t size() const noexcept { return slots_.size(); }
+
+ private:
+  void sift(std::size_t hole, slot moving) noexcept;
+
+  std::uint32_t item::*position_;  ///< The field in which an item keeps its index in this heap.
+  /// Unlike a vector, a deque frees its memory as the items move to another heap.
+  std::deque<slot> slots_;
+};
+
+}  // namespace lifering::cache_detail
