@@ -90,7 +90,8 @@ int main(int argc, char** argv) {
       std::this_thread::sleep_for(5ms);
     return std::string(100, 'x');
   };
-  lifering::cache cache(caches, "bench", load);
+  // groupcache has no expiry.
+  lifering::cache cache(caches, "bench", load, {.expiry = std::chrono::milliseconds::max()});
   std::cout << 0 << std::endl;
 
   std::vector<std::string> keys;
