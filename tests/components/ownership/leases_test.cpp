@@ -1085,7 +1085,7 @@ TEST_CASE("if the lease store is the database that health checks test, every job
   const auto score_of = [&](std::size_t i) {
     lifering::swim::record_fields peer;
     peer.phase = all[i]->phase;
-    peer.has_fault = rules[i].has_fault();
+    peer.has_fault = rules[i].is_unhealthy();
     return health_score(*make_record(peer));
   };
   std::size_t moves = 0;
