@@ -92,7 +92,8 @@ struct LIFERING_API http_request {
 /// The settings of an http_router. You must set `server` and `workers`. Members may have different
 /// settings, except for `service`.
 struct LIFERING_API http_options {
-  /// The value of `workers` for a server whose handlers never block.
+  /// The value of `workers` for a server whose handlers never block. No key is then limited, so if
+  /// your requests share a pool, such as one of database connections, specify its size instead.
   static constexpr std::size_t event_loop = std::numeric_limits<std::size_t>::max();
 
   /// The `IP:PORT` of your own server, such as "127.0.0.1:8081". It need not be listening yet.

@@ -115,6 +115,11 @@ class Bodies(Cluster):
         self.assertRegex(client.rest(), "<one>.*<two>.*<end>$")
         self.assertEqual(len(set(self.seen)), 1)
 
+    def test_options_requests_and_probes_have_a_length_so_that_no_server_waits_for_their_body(self):
+        self.start(1, SERVER=self.server("m1", lambda request: (self.seen.append(request.head), request.respond())).address)
+        self.call("OPTIONS /", key="k")
+        self.assertEqual([head for head in self.seen if "|Content-Length: 0|" not in head], [])
+
     def test_the_router_responds_to_expect_100_continue_itself(self):
         self.start()
         client = self.begin("PUT /", "Expect: 100-continue|Content-Length: 1|")

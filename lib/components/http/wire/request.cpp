@@ -134,8 +134,9 @@ std::string incoming_request::format_for_peer(std::string_view secret,
 
 std::string incoming_request::format(std::string_view more_headers) const {
   std::optional<std::uint64_t> length = parser_->parsed.content_length;
-  // Some servers wait for the body of a write unless it has a length, even of 0.
-  if (!buffered_.is_body_truncated && (has_body() || !is_read())) length = buffered_.body.size();
+  // Except after GET and HEAD, some servers wait for a body unless it has a length, even of 0.
+  const bool needs_length = has_body() || (buffered_.method != "GET" && !is_head());
+  if (!buffered_.is_body_truncated && needs_length) length = buffered_.body.size();
   const bool is_chunked = buffered_.is_body_truncated && !length;
 
   std::string out;
@@ -183,6 +184,7 @@ std::string incoming_request::format_response_head(const message& response,
 std::string format_probe(std::string_view host, std::string_view secret) {
   std::string out = "OPTIONS / HTTP/1.1\r\nUser-Agent: lifering-probe\r\nConnection: close\r\n";
   append_header(out, "Host", host);
+  append_header(out, "Content-Length", "0");
   if (!secret.empty()) append_header(out, forwarded_header, secret);
   return out + "\r\n";
 }
