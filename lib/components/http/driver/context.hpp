@@ -19,6 +19,8 @@ enum class router_stage {
 enum class log_topic { connections, requests, key_function, exception, count_ };
 
 struct router_context {
+  // Runbook: "Failed to route an HTTP request", "Rejected an HTTP request", "New HTTP connections",
+  // "Failed to accept an HTTP connection", "The health check threw", "The HTTP router continues"
   void warn(log_topic topic, auto make_line) { log(topic, log_level::warning, now(), make_line); }
 
   std::string describe_connection_limit() const {
@@ -40,7 +42,7 @@ struct router_context {
   std::size_t connections = 0;  ///< The number of open connections of clients and peers.
   router_stage stage = router_stage::running;
   base::limited_log<log_topic> log{
-      base::logger(std::bind_front(&extension::log, extension(member)), log_level::warning)};
+      base::logger(std::bind_front(&extension::log, extension(member)), log_level::debug)};
 };
 
 }  // namespace lifering::http_detail
