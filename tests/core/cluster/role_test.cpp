@@ -74,6 +74,19 @@ TEST_CASE("an unhealthy member drains even if no peer has its cache or its route
   CHECK(eventually([&] { return !serves(both.first, "b"); }));
 }
 
+TEST_CASE("an unhealthy member keeps serving if no peer is in its ownership group", "[role]") {
+  auto options = never_failing_options("b");
+  options.health.bad_for = 0ms;
+  options.services = {{"jobs", lifering::component_ring_marker},
+                      {lifering::lease_service_prefix + std::string("jobs"), "1"}};
+  pair_of_members both(options, never_failing_options("a"));
+  REQUIRE(eventually([&] { return serves(both.first, "b") && serves(both.second, "a"); }));
+  monitor(both.second).set_health(false);
+  REQUIRE(eventually([&] { return stat(both.second, "unhealthy") == 1; }));
+  REQUIRE(both.second.await_agreement(1min));
+  CHECK(serves(both.first, "b"));
+}
+
 TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
   auto options = member_options("b");
   options.health.bad_for = 0ms;
