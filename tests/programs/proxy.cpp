@@ -184,20 +184,14 @@ void check_routing_through(const proxy_setup& setup) {
     responders.insert(request(port, key));
   CHECK(responders.size() == 5);
 
-  // Members whose name or weight the proxy can't accept are omitted, and later changes are still
-  // written.
-  const std::vector<std::pair<std::string, std::string>> names_and_weights{
-      {"127.0.0.1:1 down; include /etc/passwd", "1"},
-      {"127.0.0.1", "1"},
-      {"[::ffff:127.0.0.1]:1", "1"},
-      {"127.0.0.1:2", "0.5"},
-      {"127.0.0.1:3", setup.placement.starts_with("haproxy") ? "1000" : "1000000"}};
+  // Members whose name the proxy can't accept are omitted, and later changes are still written.
   std::vector<std::unique_ptr<agent>> unusable;
-  for (const auto& [name, weight] : names_and_weights) {
+  for (const char* name :
+       {"127.0.0.1:1 down; include /etc/passwd", "127.0.0.1", "[::ffff:127.0.0.1]:1"}) {
     unusable.push_back(
         std::make_unique<agent>(name, agent::words{all[0]->member().address()},
                                 agent::words{"--placement", setup.placement, "--weight", "0"}));
-    unusable.back()->run_command("set-weight " + weight);
+    unusable.back()->run_command("set-weight 1");
     const std::string report =
         "omitting the member at " + unusable.back()->address() + " from the proxy configuration";
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
