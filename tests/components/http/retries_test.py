@@ -1,9 +1,9 @@
 """When the router sends a request again, and when it must not. See routers.py."""
-import signal
 import socket
 import time
 
 from routers import HOST, MIB, Client, Cluster, eventually, main
+from servers import freeze
 
 
 class Handlers(Cluster):
@@ -47,10 +47,10 @@ class Owners(Cluster):
 
     def test_if_an_owner_is_paused_a_read_goes_to_the_next_owner_and_a_write_waits(self):
         _, second, _ = self.start(3)
-        second.process.send_signal(signal.SIGSTOP)
+        freeze(second.process, True)
         write = self.begin("POST /write")
         self.assertIn(self.call("GET /read"), [(200, "m1"), (200, "m3")])
-        second.process.send_signal(signal.SIGCONT)
+        freeze(second.process, False)
         self.assertEqual(write.response()[0], 200)
         self.assertCountEqual(self.paths(), ["/read", "/write"])
 
@@ -99,10 +99,10 @@ class Clients(Cluster):
 
     def test_a_request_that_was_abandoned_during_a_pause_is_not_sent_afterwards(self):
         only, = self.start(1)
-        only.process.send_signal(signal.SIGSTOP)
+        freeze(only.process, True)
         self.begin("PUT /abandoned", key="k").close()
         time.sleep(1)
-        only.process.send_signal(signal.SIGCONT)
+        freeze(only.process, False)
         eventually(lambda: only.failed_calls() or self.seen)
         self.assertEqual(self.seen, [])
 

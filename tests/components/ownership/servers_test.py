@@ -805,7 +805,8 @@ class EtcdServers(EtcdTest):
         files = lambda name: {"CA_FILE": etcd.directory / "ca.crt", "CERTIFICATE_FILE": etcd.directory / f"{name}.crt", "KEY_FILE": etcd.directory / f"{name}.key"}
         connect = lambda **environment: self.connect_to(etcd.urls.values(), **{**files("client"), **environment})
         self.await_response(connect(), "ok")
-        self.await_response(connect(CA_FILE=""), "SSL certificate")
+        # On a busy machine, loading the system's authorities always takes longer than the second that a write has.
+        self.assertIn("SSL certificate", connect(CA_FILE="")("list"))
         self.assertIn("etcd at https://", connect(CERTIFICATE_FILE="", KEY_FILE="")("write"))
 
         password = etcd.directory / "password"
