@@ -10,6 +10,11 @@ namespace lifering {
 /// It is not an address: clients reach the member at member::service.
 inline constexpr char component_ring_marker[] = "(internal)";
 
+/// Prefixes for a component's other entries in member::services, which its name follows. Names that
+/// begin with "lifering." are reserved, and are not offered as rings.
+inline constexpr char port_service_prefix[] = "lifering.port.";     ///< Its port for peers.
+inline constexpr char lease_service_prefix[] = "lifering.leases.";  ///< The state of its lease.
+
 /// Whether a component or a router has added this entry, rather than the application.
 constexpr bool is_internal_service(std::string_view name, std::string_view value) noexcept {
   return name.starts_with("lifering.") || value == component_ring_marker;
