@@ -29,10 +29,10 @@
 //   - A write is executed at most once. A read that may have been executed is sent once more if its
 //     owner fails, if its server hangs and the key moves, or if a reused connection breaks. Your
 //     server's own errors are never retried.
-//   - A request that has not been sent yet follows its key. It waits up to 15 s for an owner that
-//     this member can reach. It is dropped if its client disconnects meanwhile.
-//   - If a valid request fails before any handler has executed it, the router's error has status
-//     503 and the header `Lifering-Not-Executed`. Otherwise it has status 502 or 504.
+//   - Until this member has left, a request that has not been sent yet follows its key. It waits up
+//     to 15 s for an owner that this member can reach. It is dropped if its client disconnects.
+//   - The router's own status 503 has the header `Lifering-Not-Executed`, and means that no handler
+//     has executed the request. After its status 502 or 504, a handler may have done so.
 //   - A truncated response never looks complete, if your server sends a length or chunks.
 //   - A stream is cut off when its key moves, so that the client reconnects. If only the handler
 //     knows that key, it must set `Lifering-Key` in its response. A move cuts off no other
@@ -100,12 +100,16 @@ struct LIFERING_API http_options {
   std::string server{};
 
   /// How many requests your server handles concurrently: the size of its thread pool, or
-  /// `event_loop`. A request occupies a worker until its response ends, and so does a stream. If
-  /// its client disconnects, it does so until your handler notices, which can take two heartbeats.
+  /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
   ///
   /// The router sends the server at most this many requests at a time. One key gets at most half of
   /// the workers, but at least one; requests with an empty key have no such limit. Further requests
   /// wait in the router, in order for each key, and the keys take turns.
+  ///
+  /// If a client disconnects, its worker stays taken until your handler returns. For a stream, the
+  /// router estimates that this takes two heartbeats. A handler that has the whole request, but has
+  /// not begun its response, sees the disconnect only after twice `response_timeout`. With
+  /// `event_loop`, it does so immediately, so prefer that for long polls and for many streams.
   std::size_t workers = 0;
 
   /// Returns a request's key, which must be the key that your handler uses. If the key is empty, or
@@ -122,6 +126,9 @@ struct LIFERING_API http_options {
   /// to the wait for a worker, to the arrival of a request's head, and to each pause in a body or
   /// a stream. So send heartbeats on a quiet stream. A member that forwards a request waits for
   /// twice its own limit.
+  ///
+  /// The router can't see a client or a handler read from the socket's receive buffer, so that time
+  /// counts as a pause. It matters if a body of megabytes is read at less than about 100 KB/s.
   std::chrono::milliseconds response_timeout{30000};
 
   /// Your server is *hung* if it refuses connections, or has responded to nothing for this time,
@@ -192,6 +199,9 @@ class LIFERING_API http_router {
   ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
   ///      `response_timeout` for the remaining responses, and then cuts them off too. Keep your
   ///      server running until then.
+  ///
+  /// With the defaults, steps 3 and 4 take about 7 s. A long response can add `response_timeout`,
+  /// which exceeds the default grace period of Kubernetes.
   ///
   /// `is_healthy` is optional. It runs every second on the calling thread, and may block, but
   /// serve() can't return meanwhile. It fails if it returns false, throws, or takes longer than

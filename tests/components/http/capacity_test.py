@@ -1,5 +1,6 @@
 """One tenant, member or client must not take the workers or connections that the others need. See routers.py."""
 import resource
+import subprocess
 import time
 
 from routers import IS_SANITIZED, MIB, Cluster, eventually, main
@@ -45,6 +46,41 @@ class Workers(Cluster):
         self.script = self.hold
         self.assertEqual(self.call("GET /"), (200, "m2"))
         self.assertGreater(time.monotonic() - heartbeats[0], 2)
+
+    def test_a_worker_stays_taken_at_whatever_point_its_client_disconnects(self):
+        def script(request):
+            request.send(before)
+            time.sleep(1)
+            request.send(after, then_close=True)
+            request.rfile.read()
+            time.sleep(1)
+            finished.append(request.path)
+
+        self.start(1, WORKERS=2)
+        upgrade, finished = "Connection: Upgrade|Upgrade: websocket|", []
+        for line, headers, body, before, after in (("PUT /upload", f"Content-Length: {MIB}|", "x" * 70000, "", ""),
+                                                   ("GET /websocket", upgrade, "", f"HTTP/1.1 101 X|{upgrade}|", ""),
+                                                   ("GET /late", "", "", "", "HTTP/1.1 200 OK|Content-Type: text/event-stream||")):
+            with self.subTest(line):
+                path = line.split()[1]
+                self.script = lambda request: script(request) if request.path == path else request.respond(text=str(finished))
+                client = self.connect(self.head(line, headers, "k") + body)
+                eventually(lambda: path in self.paths() and (not before or client.has_input()))
+                client.reset()
+                self.assertIn(path, self.call("POST /", key="k")[1])
+
+    def test_a_stream_to_a_lost_host_releases_its_worker(self):
+        def stream(request):
+            request.send("HTTP/1.1 200 OK|Content-Type: text/event-stream||")
+            while not self.released.wait(0.1):
+                request.send(":\n\n")
+
+        self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=3000)
+        self.script = lambda request: stream(request) if request.path == "/stream" else request.respond()
+        client = self.begin("GET /stream", key="k")
+        client.read_until("||")
+        client.drop_packets()
+        eventually(lambda: self.call("GET /", key="k") == (200, "m1"))
 
     def test_a_deadlocked_key_never_gets_further_workers(self):
         self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=200)
@@ -141,6 +177,20 @@ class Connections(Cluster):
         with self.assertRaises(ConnectionError), self.connect() as blank:
             eventually(lambda: blank.sendall(b"\r\n"))
         self.assertEqual(streamed.response(), (400, "the request's body is invalid or incomplete\n"))
+
+    def test_the_kernel_buffers_too_little_to_hide_the_progress_of_a_slow_reader(self):
+        def queued_to(address):
+            """The longest queue of any connection that was opened to this address."""
+            lines = subprocess.check_output(["ss", "--no-header", "--tcp", "--numeric", "dst", address], text=True).splitlines()
+            return max(int(size) for line in lines for size in line.split()[1:3])
+
+        _, second = self.start()
+        self.script = lambda request: self.hold(request) if request.path == "/held" else request.respond(text="x" * 48 * MIB)
+        self.begin("GET /").makefile("rb").read(24 * MIB)  # A fast start makes the buffers grow.
+        upload = self.begin("PUT /held", f"Content-Length: {1000 * MIB}|")
+        upload.settimeout(2)
+        self.assertRaises(TimeoutError, upload.sendall, bytes(48 * MIB))
+        self.assertLess(queued_to(second.address), MIB / 2)
 
     def test_idle_connections_take_little_memory_and_leave_the_server_descriptors_for_select(self):
         if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 4096:

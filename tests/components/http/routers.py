@@ -5,6 +5,7 @@
 In the text of a message, "|" stands for CRLF.
 """
 import contextlib
+import ctypes
 import http.client
 import itertools
 import json
@@ -114,6 +115,11 @@ class Client(socket.socket):
         poll = select.poll()
         poll.register(self, select.POLLIN)
         return bool(poll.poll(0))
+
+    def drop_packets(self):
+        """Acknowledges nothing from now on, like a lost host."""
+        return_zero = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))
+        self.setsockopt(socket.SOL_SOCKET, 26, struct.pack("HP", 1, ctypes.addressof(return_zero)))  # SO_ATTACH_FILTER
 
     def reset(self):
         self.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -249,6 +255,6 @@ class Cluster(unittest.TestCase):
 
 
 def main():
-    skip_without("haproxy")
+    skip_without("haproxy", "ss")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     unittest.main(argv=sys.argv[:1] + sys.argv[2:], verbosity=2)

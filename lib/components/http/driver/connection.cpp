@@ -104,6 +104,14 @@ void connection::acknowledge() {
   set_option(IPPROTO_TCP, TCP_QUICKACK, 1);
 }
 
+void connection::limit_unread_input() {
+  set_option(SOL_SOCKET, SO_RCVBUF, socket_buffer_size);
+}
+
+void connection::limit_unsent_output() {
+  set_option(IPPROTO_TCP, TCP_NOTSENT_LOWAT, socket_buffer_size);
+}
+
 void connection::send(std::string bytes) {
   if (error_) return;
   if (is_sending()) {

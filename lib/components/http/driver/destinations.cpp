@@ -14,7 +14,7 @@ constexpr auto server_reuse_time = 500ms;
 
 /// A server that is not really blocked may have forgotten an abandoned request. After this many
 /// response timeouts, we close our sending side, so that such a server closes the connection.
-constexpr int abandoned_timeouts = 10;
+constexpr int abandoned_timeouts = 2;
 
 /// As in the gRPC router.
 constexpr auto peer_host_timeout = 5s;
@@ -46,6 +46,11 @@ std::string upstream::failure() const {
   if (is_malformed()) return "invalid response: " + parser_->error->cause;
   if (is_done() || !link->has_input_ended()) return {};
   return link->error() ? link->error().message() : "the connection was closed";
+}
+
+bool upstream::is_server_busy() const noexcept {
+  if (link->has_input_ended() || is_malformed()) return false;
+  return !is_done() || parser_->parsed.status == 101;
 }
 
 // prober
@@ -122,29 +127,39 @@ void local_server::put_idle(connection::handle idle) {
   pool_.trim(max_idle_);
 }
 
-void local_server::abandon(upstream request, worker taken) {
-  if (!is_blocking() || request.is_malformed() || abandoned_.size() >= max_idle_) return;
-  request.link->set_user(&maintainer_);
-  if (request.has_head()) {
-    request.link->consume(request.link->input().size());  // Only new input counts as a write.
-    request.link->end_output();
-  }
-  const base::time_point quiet_since = request.link->last_activity();
-  abandoned_.push_back({std::move(request), std::move(taken), quiet_since});
+void local_server::abandon(upstream request, worker taken, bool is_truncated) {
+  if (!is_blocking() || abandoned_.size() >= max_idle_) return;
+  connection& link = *request.link;
+  link.set_user(&maintainer_);
+  if (request.has_head()) link.consume(link.input().size());  // Only new input counts as a write.
+  abandoned_.push_back({std::move(request), std::move(taken), is_truncated, link.last_activity()});
+  maintainer_.notify();
 }
 
+/// Decides when the worker of an abandoned request is free.
 void local_server::watch(abandoned_request& abandoned) {
-  connection& link = *abandoned.request.link;
   if (abandoned.free_at != base::never) return;
+  upstream& request = abandoned.request;
+  connection& link = *request.link;
+  const bool has_continued = request.has_head() && !link.input().empty();
+  if (has_continued) on_response();
+  if (!request.has_head()) {
+    request.read();
+    abandoned.quiet_since = link.last_activity();
+    if (request.has_head()) on_response();
+  }
+
   const base::duration pause = now() - abandoned.quiet_since;
-  if (pause >= abandoned_timeouts * options_.response_timeout) link.end_output();
-  if (link.input().empty() && !link.has_input_ended()) return;
-  if (!link.input().empty()) on_response();
-  // A handler that has continued its response learns of our reset only when it writes once more.
-  const bool continues = abandoned.request.has_head() && !link.has_input_ended();
-  abandoned.free_at =
-      now() + std::min<base::duration>(pause, continues ? options_.response_timeout : 0s);
-  link.abort();
+  if (!request.is_server_busy()) {
+    abandoned.free_at = now();
+  } else if (has_continued) {
+    // This handler has ignored our close, and learns of a reset only when it writes once more.
+    abandoned.free_at = now() + std::min<base::duration>(pause, options_.response_timeout);
+    link.abort();
+  } else if (request.has_head() || abandoned.is_truncated ||
+             pause >= abandoned_timeouts * options_.response_timeout) {
+    if (!link.is_sending()) link.end_output();
+  }
 }
 
 void local_server::maintain(std::size_t transferring) {
@@ -198,6 +213,7 @@ void peer_router::on_fault(std::string_view cause) {
 connection::handle peer_router::connect(wakeup& user) {
   if (connection::handle idle = pool_.take(user)) return idle;
   connection::handle opened = connection::open(io_, *endpoint_, user);
+  opened->limit_unread_input();
   opened->enable_keepalive();
   opened->set_host_timeout(peer_host_timeout);
   return opened;

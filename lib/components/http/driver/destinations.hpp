@@ -39,6 +39,9 @@ class upstream {
   std::string failure() const;
   bool is_malformed() const noexcept { return parser_->error.has_value(); }
 
+  /// Whether the server has yet to end its response, or the WebSocket that follows it.
+  bool is_server_busy() const noexcept;
+
   connection::handle link;
 
  private:
@@ -100,8 +103,9 @@ class local_server {
 
   /// Takes over a request for whose response nobody waits any more. A blocking server still works
   /// on it, so its worker stays taken until the handler notices. A key with impatient clients
-  /// or with a deadlock would otherwise get all workers.
-  void abandon(upstream request, worker taken);
+  /// or with a deadlock would otherwise get all workers. `is_truncated` means that the server will
+  /// not get the whole request.
+  void abandon(upstream request, worker taken, bool is_truncated);
 
   /// `transferring` is the number of requests whose body or response is on its way.
   void maintain(std::size_t transferring);
@@ -110,6 +114,7 @@ class local_server {
   struct abandoned_request {
     upstream request;
     worker taken;
+    bool is_truncated;
     base::time_point quiet_since;
     base::time_point free_at = base::never;
   };

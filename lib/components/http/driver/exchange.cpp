@@ -225,6 +225,7 @@ awaitable<exchange::attempt_result> exchange::call_server() {
     link.reset();
   }
 
+  if (!is_buffered()) link->limit_unsent_output();
   link->send(request_.format_for_server(may_reuse_server_connection()));
   upstream& sent = attempt_->sent.emplace(std::move(link), application_limits, request_.is_head());
   attempt_result result = co_await await_response(options_.response_timeout);
@@ -277,6 +278,7 @@ awaitable<exchange::attempt_result> exchange::call_peer() {
 
   // The peer reads these requests only as fast as its server does.
   if (!is_buffered() || request_.is_websocket()) link->set_host_timeout(0s);
+  if (!is_buffered()) link->limit_unsent_output();
   link->send(request_.format_for_peer(peer.secret, {key_, retries_.may_resend()}));
   upstream& sent = attempt_->sent.emplace(std::move(link), router_limits, request_.is_head());
 
@@ -367,13 +369,13 @@ void exchange::pass_on_close() {
 void exchange::end_attempt() {
   local_server::worker worker = std::move(attempt_->worker);
   std::optional<upstream> sent = std::exchange(attempt_->sent, std::nullopt);
-  if (!sent || request_.has_more_body()) return;
+  if (!sent) return;
   const message& response = sent->response();
   const bool stays_open = sent->is_done() && response.keeps_alive && !request_.is_websocket();
   if (attempt_->peer) {
     if (stays_open && is_buffered()) attempt_->peer->put_idle(std::move(sent->link));
-  } else if (!sent->is_done()) {
-    router_.server.abandon(std::move(*sent), std::move(worker));
+  } else if (sent->is_server_busy()) {
+    router_.server.abandon(std::move(*sent), std::move(worker), request_.has_more_body());
   } else if (stays_open && may_reuse_server_connection() &&
              (response.status < 400 || response.status == 404)) {
     // After another error, a server may take the unread rest of a head for the next request.

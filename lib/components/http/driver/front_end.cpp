@@ -17,9 +17,6 @@ constexpr auto idle_timeout = 75s;
 /// reset the connection, and the client could lose that response.
 constexpr auto linger_time = 2s;
 
-/// With megabytes of unsent data in the kernel, we would not see a slow reader's progress.
-constexpr int max_unsent_bytes = 128 << 10;
-
 /// Returns whether a request has begun. Some clients send an empty line after a body.
 bool skip_to_request(connection& link) {
   link.consume(std::min(link.input().find_first_not_of("\r\n"), link.input().size()));
@@ -39,10 +36,14 @@ front_end::front_end(router_context& router, const endpoint& address, std::strin
   throw_if(
       net::open_port({address, SOCK_STREAM | SOCK_NONBLOCK, option, SOMAXCONN}, acceptor_, bound));
   host_ = bound.to_string();
-  // Accepted sockets inherit both options.
-  acceptor_.set_option(asio::ip::tcp::no_delay(true));
-  ::setsockopt(acceptor_.native_handle(), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &max_unsent_bytes,
-               sizeof max_unsent_bytes);
+  const auto set_for_all_connections = [this](int name, int value) {
+    ::setsockopt(acceptor_.native_handle(), IPPROTO_TCP, name, &value, sizeof value);
+  };
+  set_for_all_connections(TCP_NODELAY, 1);
+  set_for_all_connections(TCP_NOTSENT_LOWAT, socket_buffer_size);
+  // A stream to a lost host would keep its worker for the kernel's 15 minutes.
+  const auto timeout = std::max<base::duration>(router.options.response_timeout, min_idle_time);
+  set_for_all_connections(TCP_USER_TIMEOUT, static_cast<int>(timeout / 1ms));
 }
 
 awaitable<void> front_end::accept() {
