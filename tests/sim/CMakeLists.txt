@@ -92,7 +92,7 @@ endif()
 
 # These have a thousand members or last an hour, and are left to manual runs.
 set(manual_scenarios bootstrap-2000 hour-loss-20 hour-loss-5 hour-lossy-receiver join-1000 leave-4000
-  lossy-senders-1000 one-change-10000 random random64 random200)
+  lossy-senders-1000 one-change-10000 random random64 random200 random300)
 # These take seconds, and run with one seed.
 set(long_scenarios blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled leave-lossy
   lossy-receiver lossy-senders many-faults one-change-1000 partition-half partition-three power-off-after-mass-start)
@@ -135,6 +135,10 @@ else()
   lifering_add_test(sim.sweep.long COMMAND ${random_sweep} --seeds 201..3000 LABELS long)
   lifering_add_test(sim.sweep.large
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random200.scenario --jobs 1 --seeds 1..10
+    LABELS release TIMEOUT 1200)
+  # Together, these seeds test all seven guarantees.
+  lifering_add_test(sim.sweep.largest
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random300.scenario --jobs 1 --seeds 1001..1005
     LABELS release TIMEOUT 1200)
 endif()
 

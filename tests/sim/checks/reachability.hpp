@@ -12,7 +12,7 @@ namespace lifering::sim {
 /// update takes cubic time.
 class reachability {
  public:
-  static constexpr member_id max_members = 128;
+  static constexpr member_id max_members = 300;
 
   explicit reachability(const cluster& of);
 
