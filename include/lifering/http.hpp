@@ -107,9 +107,10 @@ struct LIFERING_API http_options {
   /// wait in the router, in order for each key, and the keys take turns.
   ///
   /// If a client disconnects, its worker stays taken until your handler returns. For a stream, the
-  /// router estimates that this takes two heartbeats. A handler that has the whole request, but has
-  /// not begun its response, sees the disconnect only after twice `response_timeout`. With
-  /// `event_loop`, it does so immediately, so prefer that for long polls and for many streams.
+  /// router estimates that time from the handler's last two writes, so the key can exceed its share
+  /// until the next heartbeat. A handler that has the whole request, but has not begun its
+  /// response, sees the disconnect only after twice `response_timeout`. With `event_loop`, it does
+  /// so immediately, so prefer that for long polls and for many streams.
   std::size_t workers = 0;
 
   /// Returns a request's key, which must be the key that your handler uses. If the key is empty, or
@@ -137,9 +138,9 @@ struct LIFERING_API http_options {
   /// for which any status suffices.
   ///
   /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
-  /// occupy all other workers for this long, the member drains briefly. One key can't cause that on
-  /// its own, unless there is only one worker. The drain fails no request, but moves the streams.
-  /// To avoid it, set this time above the duration of your slowest request.
+  /// occupy all other workers for this long, the member drains briefly. One key's share is too
+  /// small for that, unless there is only one worker. The drain fails no request, but moves the
+  /// streams. To avoid it, set this time above the duration of your slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
