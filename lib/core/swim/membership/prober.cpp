@@ -193,6 +193,7 @@ void prober::measure_round_trip(std::uint64_t sequence, member_index peer) {
 }
 
 void prober::on_probe_acked(const probe& pending, bool not_a_member) {
+  if (pending.udp_port_closed) firewall_seen_until_ = shared_.now() + shared_.probe_interval();
   shared_.health.improve();
   // Poor health slows us down only while probes fail, so that we recover within seconds.
   // Evidence: the scenario power-off-after-outage.
@@ -247,7 +248,8 @@ void prober::on_port_closed(const endpoint& address) {
   }
   // If another kind of datagram found the port closed, its recipient may have crashed, so we probe
   // it now. Evidence: the scenario crash-during-gossip.
-  const member_index id = was_probe ? no_member : shared_.table.find_address(address);
+  if (was_probe || shared_.now() < firewall_seen_until_) return;
+  const member_index id = shared_.table.find_address(address);
   if (id == no_member) return;
   const accuser* own = detector_.own_accusation(id);
   if (own == nullptr || !own->port_closed) shared_.request_probe(id);

@@ -188,6 +188,10 @@ class prober {
   bool is_successors_turn_ = shared_.random.chance(1, 2);
   member_index successor_ = no_member;  ///< The cached result of successor().
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
+  /// A member whose port seemed closed has responded, so a firewall rejects our datagrams. Until
+  /// this time, a closed port starts no probe, since that probe's own datagrams would start more.
+  /// Evidence: the scenario firewall-rejects-a-group.
+  base::time_point firewall_seen_until_{};
 
   static constexpr std::size_t max_probes = 64;  ///< The most probes of ours that run concurrently.
   /// The most indirect probes that we make for other members concurrently.
