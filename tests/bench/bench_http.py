@@ -3,7 +3,7 @@
     bench_http.py HTTP_MEMBER [cost] [writes] [idle]
 
 cost     The proxy's CPU time per request with 8 connections, and the added median latency with one. The cases alternate, and each
-         figure is the median of five rounds. Both proxies reuse connections to the server for reads, and open one for each write.
+         figure is the median of eleven rounds. Both proxies reuse connections to the server for reads, and open one for each write.
 writes   Two minutes of forwarded writes at full rate, with the numbers of descriptors and of TCP sockets in any state.
 idle     The memory of 5,000 connections that are idle after one request.
 """
@@ -71,7 +71,7 @@ class Benchmark(Cluster):
                      "router": (first.address, first.key, [first.process]),
                      "router, forwarded": (first.address, second.key, [first.process, second.process])}
             rounds = collections.defaultdict(list)
-            for _ in range(5):
+            for _ in range(11):
                 for name, (address, key, proxies) in cases.items():
                     before = sum(map(cpu_microseconds, proxies))
                     requests, _ = self.result(self.load(kind, address, key, 8, 1))

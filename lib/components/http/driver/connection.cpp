@@ -35,7 +35,8 @@ connection::handle connection::accepted(tcp_socket socket, wakeup& user) {
 connection::handle connection::open(asio::io_context& io, const endpoint& address, wakeup& user) {
   handle created(new connection(tcp_socket(io), user));
   const auto target = net::to_asio<asio::ip::tcp>(address, false);
-  if (const auto error = base::open_socket(created->socket_, target.protocol())) {
+  const int descriptor = base::open_socket(target.protocol().family(), SOCK_STREAM | SOCK_NONBLOCK);
+  if (const auto error = base::assign_socket(created->socket_, target.protocol(), descriptor)) {
     created->fail(error);
     return created;
   }
@@ -43,15 +44,30 @@ connection::handle connection::open(asio::io_context& io, const endpoint& addres
   // Without this option, our ephemeral port could keep a restarting neighbor from listening on it.
   created->set_option(SOL_SOCKET, SO_REUSEADDR, 1);
   created->set_reset_on_close(true);
-  created->is_connecting_ = true;
-  created->socket_.async_connect(target, [self = created->self_](std::error_code error) {
-    self->is_connecting_ = false;
-    if (error) self->fail(error);
-    self->read_more();
-    self->write_more();
-    self->wake_user();
-  });
+  created->connect(target);
   return created;
+}
+
+/// On loopback, the handshake completes within the first call, and the second one reports that.
+/// async_connect() would go through the event loop, by which time the server is asleep again.
+void connection::connect(const asio::ip::tcp::endpoint& target) {
+  const auto try_connect = [&] {
+    const auto size = static_cast<socklen_t>(target.size());
+    return ::connect(socket_.native_handle(), target.data(), size) == 0 ? 0 : errno;
+  };
+  int error = try_connect();
+  if (error == EINPROGRESS) error = try_connect();
+  is_connecting_ = error == EALREADY;
+  if (is_connecting_) {
+    socket_.async_wait(tcp_socket::wait_write, [self = self_, target](std::error_code) {
+      self->connect(target);
+      self->wake_user();
+    });
+    return;
+  }
+  if (error != 0 && error != EISCONN) fail({error, std::system_category()});
+  read_more();
+  write_more();
 }
 
 void connection::consume(std::size_t size) {
@@ -90,8 +106,6 @@ void connection::on_read(std::error_code error, std::size_t size) {
 
 bool connection::is_abandoned(std::chrono::milliseconds grace) {
   if (error_) return true;
-  // A read that began just now would have found the close. This saves most requests a system call.
-  if (is_reading_ && now() < last_activity_ + 10ms) return false;
   tcp_info info{};
   socklen_t size = sizeof info;
   if (::getsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0)

@@ -130,6 +130,7 @@ class connection {
 
  private:
   connection(tcp_socket socket, wakeup& user);
+  void connect(const asio::ip::tcp::endpoint& target);
   void set_option(int level, int name, int value);
   void fail(std::error_code error);
   void read_more();

@@ -75,7 +75,7 @@ std::optional<prober::result> prober::poll() {
   // We wait for the body too, because some servers log a client that disconnects early.
   if (ended.failure.empty() && !probe_->is_done()) return std::nullopt;
   if (probe_->has_head()) ended.response = std::move(probe_->response());
-  ended.is_refused = probe_->link->error() == asio::error::connection_refused;
+  ended.is_refused = probe_->link->error() == std::errc::connection_refused;
   probe_.reset();
   return ended;
 }

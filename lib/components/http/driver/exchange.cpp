@@ -213,7 +213,7 @@ awaitable<exchange::attempt_result> exchange::call_server() {
       co_await changed_.wait_until(link->opened_at() + timeout);
 
     if (link->error()) {
-      if (link->error() == asio::error::connection_refused)
+      if (link->error() == std::errc::connection_refused)
         server.on_refusal(link->error().message());
       co_return attempt_result{outcome::not_delivered,
                                "failed to connect to the server: " + link->error().message()};

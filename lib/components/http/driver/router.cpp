@@ -72,8 +72,8 @@ class router_driver final : component {
         front_end_(router_, listening_address(member, options), address_option(options)) {
     member.update({.services = {{secret_service, router_.secret}}});
     member.ring(options.service);  // The first call can throw.
-    thread_ =
-        base::start_thread("lifering-http", base::signal_mask::of_this_thread(), [this] { run(); });
+    thread_ = base::start_thread("lifering-router", base::signal_mask::of_this_thread(),
+                                 [this] { run(); });
     extension_.attach(*this, "http");
     failure_listener_ = member.on_event([this](const member_event& event) {
       if (event.kind != event_kind::failed) return;
