@@ -69,6 +69,26 @@ class Workers(Cluster):
                 client.reset()
                 self.assertIn(path, self.call("POST /", key="k")[1])
 
+    def test_a_server_that_misses_a_disconnect_during_a_transfer_loses_no_worker(self):
+        self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=2000)
+        for path, length, body, response in ("/upload", MIB, "x" * 70000, ""), ("/download", 0, "", "HTTP/1.1 200 OK||"):
+            self.script = lambda request: (request.send(response), self.released.wait()) if request.path == path else request.respond()
+            client = self.connect(self.head(f"PUT {path}", f"Content-Length: {length}|", "k") + body)
+            eventually(lambda: path in self.paths() or client.has_input())
+            client.reset()
+            eventually(lambda: self.call("POST /", key="k") == (200, "m1"))
+
+    def test_a_download_that_is_canceled_after_a_stall_releases_its_worker_immediately(self):
+        self.start(1, WORKERS=2)
+        self.script = lambda request: request.respond(text="x" * 32 * MIB if request.path == "/download" else "")
+        client = self.begin("GET /download", key="k")
+        eventually(client.has_input)
+        time.sleep(10)
+        client.reset()
+        began = time.monotonic()
+        self.assertEqual(self.call("GET /", key="k")[0], 200)
+        self.assertLess(time.monotonic() - began, 8)
+
     def test_a_stream_to_a_lost_host_releases_its_worker(self):
         def stream(request):
             request.send("HTTP/1.1 200 OK|Content-Type: text/event-stream||")
@@ -178,19 +198,16 @@ class Connections(Cluster):
             eventually(lambda: blank.sendall(b"\r\n"))
         self.assertEqual(streamed.response(), (400, "the request's body is invalid or incomplete\n"))
 
-    def test_the_kernel_buffers_too_little_to_hide_the_progress_of_a_slow_reader(self):
-        def queued_to(address):
-            """The longest queue of any connection that was opened to this address."""
-            lines = subprocess.check_output(["ss", "--no-header", "--tcp", "--numeric", "dst", address], text=True).splitlines()
-            return max(int(size) for line in lines for size in line.split()[1:3])
-
+    def test_the_kernel_buffers_too_little_of_an_upload_to_hide_the_progress_of_a_slow_handler(self):
         _, second = self.start()
-        self.script = lambda request: self.hold(request) if request.path == "/held" else request.respond(text="x" * 48 * MIB)
-        self.begin("GET /").makefile("rb").read(24 * MIB)  # A fast start makes the buffers grow.
-        upload = self.begin("PUT /held", f"Content-Length: {1000 * MIB}|")
+        self.script = self.hold
+        upload = self.begin("PUT /held", f"Content-Length: {1000 * MIB}|", at=second.address)
+        upload.sendall(bytes(70000))
+        eventually(lambda: self.seen)
         upload.settimeout(2)
-        self.assertRaises(TimeoutError, upload.sendall, bytes(48 * MIB))
-        self.assertLess(queued_to(second.address), MIB / 2)
+        self.assertRaises(TimeoutError, upload.sendall, bytes(100 * MIB))
+        sockets = subprocess.check_output(["ss", "--no-header", "--tcp", "--numeric", "dst", second.server.address], text=True)
+        self.assertLess(max(int(line.split()[2]) for line in sockets.splitlines()), MIB / 2)
 
     def test_idle_connections_take_little_memory_and_leave_the_server_descriptors_for_select(self):
         if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 4096:

@@ -118,12 +118,8 @@ void connection::acknowledge() {
   set_option(IPPROTO_TCP, TCP_QUICKACK, 1);
 }
 
-void connection::limit_unread_input() {
-  set_option(SOL_SOCKET, SO_RCVBUF, socket_buffer_size);
-}
-
 void connection::limit_unsent_output() {
-  set_option(IPPROTO_TCP, TCP_NOTSENT_LOWAT, socket_buffer_size);
+  set_option(IPPROTO_TCP, TCP_NOTSENT_LOWAT, max_unsent_bytes);
 }
 
 void connection::send(std::string bytes) {

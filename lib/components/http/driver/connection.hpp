@@ -32,9 +32,8 @@ inline base::time_point now() noexcept {
   return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
 }
 
-/// The kernel's buffers would grow to megabytes, behind which we could not see a slow reader's
-/// progress, and would take it for a pause.
-inline constexpr int socket_buffer_size = 128 << 10;
+/// With megabytes of unsent data in the kernel, we would not see a slow reader's progress.
+inline constexpr int max_unsent_bytes = 128 << 10;
 
 /// Lets one coroutine sleep until it is woken, or until a deadline.
 class wakeup {
@@ -96,16 +95,13 @@ class connection {
   /// Acknowledges the input now. A sender with Nagle's algorithm would otherwise stall for 40 ms.
   void acknowledge();
 
-  /// Limits what the kernel receives before we read it; see `socket_buffer_size`.
-  void limit_unread_input();
-
   // Output.
 
   /// To bound the memory, don't send more while is_sending().
   void send(std::string bytes);
   bool is_sending() const noexcept { return !output_.empty(); }
 
-  /// Limits what the kernel takes before it can send it; see `socket_buffer_size`.
+  /// Applies `max_unsent_bytes`, which an accepted connection has inherited already.
   void limit_unsent_output();
 
   /// Closes the sending side. Nothing may be waiting to be sent.

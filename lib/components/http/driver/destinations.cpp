@@ -13,7 +13,8 @@ constexpr auto min_probe_interval = 100ms;
 constexpr auto server_reuse_time = 500ms;
 
 /// A server that is not really blocked may have forgotten an abandoned request. After this many
-/// response timeouts, we close our sending side, so that such a server closes the connection.
+/// response timeouts, we close our sending side, so that such a server closes the connection. If we
+/// had closed it from the start, we give up then, because some servers miss a close.
 constexpr int abandoned_timeouts = 2;
 
 /// As in the gRPC router.
@@ -131,8 +132,10 @@ void local_server::abandon(upstream request, worker taken, bool is_truncated) {
   if (!is_blocking() || abandoned_.size() >= max_idle_) return;
   connection& link = *request.link;
   link.set_user(&maintainer_);
+  // Unread input means that the handler has not paused, but has been waiting for us.
+  const base::time_point quiet_since = link.input().empty() ? link.last_activity() : now();
   if (request.has_head()) link.consume(link.input().size());  // Only new input counts as a write.
-  abandoned_.push_back({std::move(request), std::move(taken), is_truncated, link.last_activity()});
+  abandoned_.push_back({std::move(request), std::move(taken), is_truncated, quiet_since});
   maintainer_.notify();
 }
 
@@ -150,15 +153,16 @@ void local_server::watch(abandoned_request& abandoned) {
   }
 
   const base::duration pause = now() - abandoned.quiet_since;
-  if (!request.is_server_busy()) {
+  const bool is_overdue = pause >= abandoned_timeouts * options_.response_timeout;
+  const bool is_in_transfer = request.has_head() || abandoned.is_truncated;
+  if (!request.is_server_busy() || (is_in_transfer && is_overdue)) {
     abandoned.free_at = now();
   } else if (has_continued) {
     // This handler has ignored our close, and learns of a reset only when it writes once more.
     abandoned.free_at = now() + std::min<base::duration>(pause, options_.response_timeout);
     link.abort();
-  } else if (request.has_head() || abandoned.is_truncated ||
-             pause >= abandoned_timeouts * options_.response_timeout) {
-    if (!link.is_sending()) link.end_output();
+  } else if ((is_in_transfer || is_overdue) && !link.is_sending()) {
+    link.end_output();
   }
 }
 
@@ -213,7 +217,6 @@ void peer_router::on_fault(std::string_view cause) {
 connection::handle peer_router::connect(wakeup& user) {
   if (connection::handle idle = pool_.take(user)) return idle;
   connection::handle opened = connection::open(io_, *endpoint_, user);
-  opened->limit_unread_input();
   opened->enable_keepalive();
   opened->set_host_timeout(peer_host_timeout);
   return opened;

@@ -40,7 +40,7 @@ front_end::front_end(router_context& router, const endpoint& address, std::strin
     ::setsockopt(acceptor_.native_handle(), IPPROTO_TCP, name, &value, sizeof value);
   };
   set_for_all_connections(TCP_NODELAY, 1);
-  set_for_all_connections(TCP_NOTSENT_LOWAT, socket_buffer_size);
+  set_for_all_connections(TCP_NOTSENT_LOWAT, max_unsent_bytes);
   // A stream to a lost host would keep its worker for the kernel's 15 minutes.
   const auto timeout = std::max<base::duration>(router.options.response_timeout, min_idle_time);
   set_for_all_connections(TCP_USER_TIMEOUT, static_cast<int>(timeout / 1ms));
