@@ -135,7 +135,8 @@ struct LIFERING_API http_options {
   /// Your server is *hung* if it refuses connections, or has responded to nothing for this time,
   /// 500 ms to 1 day. Requests then wait in the router, and the member drains after `bad_for`; see
   /// health_options. After each second without a response, the router sends the probe `OPTIONS /`,
-  /// for which any status suffices.
+  /// for which any status suffices. The probe waits for one of the `workers`, so it also detects a
+  /// stuck pool behind an event loop.
   ///
   /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
   /// occupy all other workers for this long, the member drains briefly. One key's share is too

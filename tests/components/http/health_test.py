@@ -27,6 +27,18 @@ class Hangs(Cluster):
     def test_a_hung_event_loop_loses_its_keys_and_its_reads(self):
         self.check_hang(SERVER="event-loop", HANG_TIMEOUT_MS=None)
 
+    def test_a_server_whose_workers_are_all_stuck_loses_its_keys_although_it_would_respond_to_probes(self):
+        self.start(1)
+        _, second = self.start(1, WORKERS=2, HANG_TIMEOUT_MS=None)
+        self.script = self.hold
+        waiting, gone = (self.begin("POST /held", key=key) for key in self.keys_of(second, 2))
+        eventually(lambda: len(self.seen) == 2)
+        gone.reset()
+        self.assertEqual(self.call("POST /"), (200, "m1"))
+        self.released.set()
+        self.assertEqual(waiting.response(), (200, "m2"))
+        eventually(lambda: self.call("POST /") == (200, "m2"))
+
     def test_a_server_that_refuses_connections_loses_its_keys_until_it_returns(self):
         _, second = self.start()
         second.server.stop()

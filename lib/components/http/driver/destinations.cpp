@@ -166,23 +166,25 @@ void local_server::watch(abandoned_request& abandoned) {
   }
 }
 
-void local_server::maintain(std::size_t transferring) {
+void local_server::maintain(server_load load) {
   pool_.trim(max_idle_);
   for (abandoned_request& each : abandoned_) {
     watch(each);
     const bool is_recent = now() < each.request.link->last_activity() + options_.response_timeout;
-    if (each.request.has_head() && is_recent) ++transferring;
+    if (each.request.has_head() && is_recent) ++load.transferring;
   }
   abandoned_.remove_if([](const abandoned_request& each) { return now() >= each.free_at; });
+  load.running += abandoned_.size();
 
-  detector_.advance(now(), transferring >= options_.workers);
+  detector_.advance(now(), load.transferring >= options_.workers);
   if (auto probe = prober_.poll(); probe && probe->response) {
     on_response();
   } else if (probe) {
     if (probe->is_refused) detector_.on_refusal();
     last_failure_ = "OPTIONS /: " + probe->failure;
   }
-  if (detector_.needs_probe() && prober_.is_ready()) {
+  // A probe waits for a worker too. An event loop would respond to it even if its pool is stuck.
+  if (detector_.needs_probe() && prober_.is_ready() && load.running < options_.workers) {
     pool_.trim(0);
     prober_.start(address_, {}, detector_.probe_timeout());
   }

@@ -77,6 +77,12 @@ class prober {
   base::duration timeout_{};
 };
 
+/// The requests on which the application's server works.
+struct server_load {
+  std::size_t running = 0;
+  std::size_t transferring = 0;  ///< The running requests whose body or response is on its way.
+};
+
 /// The application's server: its workers, its idle connections, and whether it is hung.
 class local_server {
  public:
@@ -107,8 +113,8 @@ class local_server {
   /// not get the whole request.
   void abandon(upstream request, worker taken, bool is_truncated);
 
-  /// `transferring` is the number of requests whose body or response is on its way.
-  void maintain(std::size_t transferring);
+  /// `load` excludes the abandoned requests. It may be empty while any worker is free.
+  void maintain(server_load load);
 
  private:
   struct abandoned_request {

@@ -454,7 +454,6 @@ persistence exchange::respond(const message& response) {
 // Conditions.
 
 bool exchange::is_transferring() const noexcept {
-  if (!attempt_ || !attempt_->worker || !attempt_->sent) return false;
   const connection& link = *attempt_->sent->link;
   const bool is_server_reading = !link.is_sending() || now() < link.last_activity() + 1s;
   return attempt_->sent->has_head() || (request_.has_more_body() && is_server_reading);

@@ -24,7 +24,10 @@ class exchange {
   /// Responds with an error instead of run().
   persistence reject(const http_error& error);
 
-  /// Whether this request occupies a worker that is receiving its body or sending its response.
+  /// Whether this request has been sent to this member's server, and occupies a worker.
+  bool is_running() const noexcept { return attempt_ && attempt_->worker && attempt_->sent; }
+
+  /// Whether that worker is receiving the body or sending the response. Requires is_running().
   bool is_transferring() const noexcept;
 
  private:

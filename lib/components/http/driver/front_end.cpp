@@ -179,9 +179,14 @@ void front_end::abort() {
       each.link->abort();
 }
 
-std::size_t front_end::count_transfers() const {
-  return static_cast<std::size_t>(std::ranges::count_if(
-      busy_, [](const client& each) { return each.current && each.current->is_transferring(); }));
+server_load front_end::measure_load() const {
+  server_load load;
+  for (const client& each : busy_) {
+    if (!each.current || !each.current->is_running()) continue;
+    ++load.running;
+    if (each.current->is_transferring()) ++load.transferring;
+  }
+  return load;
 }
 
 }  // namespace lifering::http_detail

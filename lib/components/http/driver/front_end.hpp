@@ -23,8 +23,8 @@ class front_end {
 
   bool is_finished() const noexcept { return !acceptor_.is_open() && router_.connections == 0; }
 
-  /// See exchange::is_transferring().
-  std::size_t count_transfers() const;
+  /// Takes linear time in the number of requests.
+  server_load measure_load() const;
 
  private:
   struct client {

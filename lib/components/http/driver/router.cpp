@@ -171,7 +171,7 @@ class router_driver final : component {
   awaitable<void> maintain() {
     local_server& server = router_.server;
     while (!front_end_.is_finished()) {
-      server.maintain(server.are_all_workers_busy() ? front_end_.count_transfers() : 0);
+      server.maintain(server.are_all_workers_busy() ? front_end_.measure_load() : server_load{});
       router_.peers.maintain();
       if (router_.stage != router_stage::closing) {
         report_health();
