@@ -30,7 +30,8 @@
 //     owner fails, if its server hangs and the key moves, or if a reused connection breaks. Your
 //     server's own errors are never retried.
 //   - Until this member has left, a request that has not been sent yet follows its key. It waits up
-//     to 15 s for an owner that this member can reach. It is dropped if its client disconnects.
+//     to 15 s for an owner that this member can reach. It is dropped if its client disconnects,
+//     or closes its sending side while the request waits.
 //   - The router's own status 503 has the header `Lifering-Not-Executed`, and means that no handler
 //     has executed the request. After its status 502 or 504, a handler may have done so.
 //   - A truncated response never looks complete, if your server sends a length or chunks.
@@ -48,6 +49,9 @@
 //   - Every request reaches your server from a loopback address, so grant no privilege to that
 //     address. The router merges `X-Forwarded-For` into one line, and appends the address from
 //     which it received the request, which is usually that of your load balancer.
+//   - Your server must not parse the body of a request that it has rejected as further requests,
+//     which would bypass the routing. Older versions of cpp-httplib do so, unless you call
+//     `set_keep_alive_max_count(1)`.
 //   - The router speaks HTTP/1.0 and 1.1 without TLS, also between members. End TLS and HTTP/2 in
 //     your load balancer or service mesh. It drops trailers and interim responses, rejects CONNECT,
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.

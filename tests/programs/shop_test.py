@@ -128,6 +128,15 @@ class Shop(unittest.TestCase):
         connection.request("POST", "/cart/anvil", "x" * 100_000, {"X-Tenant": tenant})
         self.assertEqual(self.read_response(connection)[0], 413)
 
+    def test_a_request_that_is_hidden_in_the_body_of_a_rejected_one_is_not_executed(self):
+        tenant = self.tenant_of("shop-1")
+        hidden = f"POST /cart/anvil HTTP/1.1\r\nX-Tenant: {tenant}\r\nContent-Length: 0\r\n\r\n"
+        for padding in range(len(hidden)):  # cpp-httplib resumes at a multiple of its buffer's size.
+            connection = self.connect()
+            connection.request("PURGE", "/", "x" * padding + hidden * 100)
+            self.assertIn(self.read_response(connection)[0], (400, 502))
+        self.assertEqual(self.exchange(self.connect(), "POST", "/cart/anvil", tenant), (200, "version 1\n"))
+
     def test_a_stale_cart_neither_overwrites_a_write_nor_rejects_one(self):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
         version = self.make_stale(tenant)
