@@ -1,7 +1,10 @@
 """One tenant, member or client must not take the workers or connections that the others need. See routers.py."""
+import hashlib
+import os
 import resource
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from routers import IS_SANITIZED, MIB, Cluster, eventually, main
 
@@ -187,6 +190,34 @@ class Connections(Cluster):
         upload.sendall(b"x" * (MIB // 2))
         self.released.set()
         self.assertEqual([each.response() for each in (stalled[-1], upload, stream)], [(200, "9"), (200, str(MIB)), (200, "0")])
+
+    def test_steady_uploads_beyond_the_connection_limit_finish_or_are_rejected_but_are_never_cut_off(self):
+        def upload(key):
+            with self.connect(self.head("POST /", f"Content-Length: {MIB}|", key) + "x" * (MIB // 8)) as client:
+                for _ in range(7):
+                    time.sleep(0.1)
+                    if not client.has_input():
+                        client.sendall(bytes(MIB // 8))
+                return client.response()[0]
+
+        self.start(1, MAX_CONNECTIONS=32)
+        with ThreadPoolExecutor(40) as pool:
+            statuses = list(pool.map(upload, range(40)))
+        self.assertIn(200, statuses)
+        self.assertLessEqual(set(statuses), {200, 503})
+        self.assertEqual(statuses.count(200), len(self.seen))
+
+    def test_stalled_uploads_block_no_other_upload_and_arrive_intact_when_resumed(self):
+        self.start()
+        self.script = lambda request: request.respond(text=hashlib.sha256(request.body()).hexdigest())
+        head = self.head("POST /", f"Content-Length: {MIB}|")
+        stalled = {self.connect(head): os.urandom(MIB) for _ in range(80)}
+        for client, body in stalled.items():
+            client.sendall(body[:MIB // 2])
+        self.assertEqual(self.call("POST /", body="x" * MIB)[0], 200)
+        for client, body in stalled.items():
+            client.sendall(body[MIB // 2:])
+            self.assertEqual(client.response(), (200, hashlib.sha256(body).hexdigest()))
 
     def test_slow_clients_are_disconnected(self):
         self.start(1, RESPONSE_TIMEOUT_MS=2000)

@@ -210,6 +210,18 @@ class Streams(Cluster):
         second.process.terminate()
         self.assertEqual((kept.rest(), second.process.wait(PATIENCE)), ("", 0))
 
+    def test_a_stream_outlives_the_response_timeout_until_its_heartbeats_end(self):
+        def heartbeats(request):
+            request.send("HTTP/1.1 200 OK|Content-Type: text/event-stream||")
+            for _ in range(80):
+                time.sleep(0.1)
+                request.send("beat")
+            self.released.wait()
+
+        self.start(RESPONSE_TIMEOUT_MS=3000)
+        self.script = heartbeats
+        self.assertEqual(self.begin("GET /").rest().count("beat"), 80)
+
 
 class Reuse(Cluster):
     def test_only_reads_without_a_body_share_a_connection_to_the_server(self):

@@ -21,6 +21,11 @@ class Handlers(Cluster):
         self.assertEqual(first.failed_calls(), 4)
         self.assertNotIn("Failed to forward calls", first.log())
 
+    def test_status_421_without_a_key_does_not_repeat_a_write(self):
+        self.start()
+        self.script = lambda request: request.respond(421)
+        self.assertEqual((self.call("POST /"), len(self.seen)), ((421, "m2"), 1))
+
     def test_a_handler_can_name_the_key_unless_the_body_is_too_large_to_be_sent_again(self):
         _, second = self.start()
         self.script = lambda request: request.respond(200 if request.name == "m2" else 421, f"Lifering-Key: {second.key}|", str(len(request.body())))
