@@ -110,11 +110,13 @@ struct LIFERING_API http_options {
   /// the workers, but at least one; requests with an empty key have no such limit. Further requests
   /// wait in the router, in order for each key, and the keys take turns.
   ///
-  /// If a client disconnects, its worker stays taken until your handler returns. For a stream, the
-  /// router estimates that time from the handler's last two writes, so the key can exceed its share
-  /// until the next heartbeat. A handler that has the whole request, but has not begun its
-  /// response, sees the disconnect only after twice `response_timeout`. With `event_loop`, it does
-  /// so immediately, so prefer that for long polls and for many streams.
+  /// If a client disconnects, its worker stays taken until your handler returns. A handler that has
+  /// not begun its response may not see the disconnect for twice `response_timeout`. With
+  /// `event_loop` it sees it immediately, so prefer that for long polls and for many streams.
+  ///
+  /// In two cases, the router can only estimate when the handler returns, so a key can exceed its
+  /// share. A closed stream counts until its second heartbeat after the close, and an aborted
+  /// upload for at most twice `response_timeout`.
   std::size_t workers = 0;
 
   /// Returns a request's key, which must be the key that your handler uses. If the key is empty, or

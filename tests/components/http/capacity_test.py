@@ -1,4 +1,5 @@
 """One tenant, member or client must not take the workers or connections that the others need. See routers.py."""
+import contextlib
 import hashlib
 import os
 import resource
@@ -72,14 +73,38 @@ class Workers(Cluster):
                 client.reset()
                 self.assertIn(path, self.call("POST /", key="k")[1])
 
-    def test_a_server_that_misses_a_disconnect_during_a_transfer_loses_no_worker(self):
+    def test_a_server_that_misses_a_disconnect_during_an_upload_loses_no_worker(self):
         self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=2000)
-        for path, length, body, response in ("/upload", MIB, "x" * 70000, ""), ("/download", 0, "", "HTTP/1.1 200 OK||"):
-            self.script = lambda request: (request.send(response), self.released.wait()) if request.path == path else request.respond()
-            client = self.connect(self.head(f"PUT {path}", f"Content-Length: {length}|", "k") + body)
-            eventually(lambda: path in self.paths() or client.has_input())
+        self.script = self.hold
+        client = self.connect(self.head("PUT /held", f"Content-Length: {MIB}|", "k") + "x" * 70000)
+        eventually(lambda: self.seen)
+        client.reset()
+        eventually(lambda: self.call("POST /", key="k") == (200, "m1"))
+
+    def test_a_handler_that_is_stuck_in_a_stream_or_before_a_large_body_keeps_its_worker(self):
+        def script(request):
+            if request.path == "/held/stream":
+                request.send("HTTP/1.1 200 OK|Content-Type: text/event-stream||hello")
+            self.hold(request)
+
+        self.start(1, WORKERS=3, RESPONSE_TIMEOUT_MS=2000)
+        self.script = script
+        stream, upload = self.begin("GET /held/stream", key="a"), self.begin("PUT /held", f"Content-Length: {100 * MIB}|", key="b")
+        with contextlib.suppress(ConnectionError):
+            upload.sendall(bytes(100 * MIB))
+        self.assertIn("hello", stream.rest())
+        time.sleep(4)
+        for key in "ab":
+            self.assertEqual(self.call("GET /", key=key), (503, "timed out waiting for a worker\n"))
+
+    def test_abandoned_requests_keep_their_workers_even_if_they_outnumber_the_connections(self):
+        self.start(1, WORKERS=40, MAX_CONNECTIONS=16, RESPONSE_TIMEOUT_MS=3000)
+        self.script = self.hold
+        for count in range(1, 21):
+            client = self.begin("GET /held", key="k")
+            eventually(lambda: len(self.seen) == count)
             client.reset()
-            eventually(lambda: self.call("POST /", key="k") == (200, "m1"))
+        self.assertEqual(self.call("GET /", key="k"), (503, "timed out waiting for a worker\n"))
 
     def test_a_download_that_is_canceled_after_a_stall_releases_its_worker_immediately(self):
         self.start(1, WORKERS=2)

@@ -13,8 +13,7 @@ constexpr auto min_probe_interval = 100ms;
 constexpr auto server_reuse_time = 500ms;
 
 /// A server that is not really blocked may have forgotten an abandoned request. After this many
-/// response timeouts, we close our sending side, so that such a server closes the connection. If we
-/// had closed it from the start, we give up then, because some servers miss a close.
+/// response timeouts, we close our sending side, so that such a server closes the connection.
 constexpr int abandoned_timeouts = 2;
 
 /// As in the gRPC router.
@@ -129,7 +128,7 @@ void local_server::put_idle(connection::handle idle) {
 }
 
 void local_server::abandon(upstream request, worker taken, bool is_truncated) {
-  if (!is_blocking() || abandoned_.size() >= max_idle_) return;
+  if (!is_blocking()) return;
   connection& link = *request.link;
   link.set_user(&maintainer_);
   // Unread input means that the handler has not paused, but has been waiting for us.
@@ -154,15 +153,17 @@ void local_server::watch(abandoned_request& abandoned) {
 
   const base::duration pause = now() - abandoned.quiet_since;
   const bool is_overdue = pause >= abandoned_timeouts * options_.response_timeout;
-  const bool is_in_transfer = request.has_head() || abandoned.is_truncated;
-  if (!request.is_server_busy() || (is_in_transfer && is_overdue)) {
+  // Some servers miss a close, and then wait forever for the rest of the body. In any other case, a
+  // silent handler may be stuck, and freeing its worker would let its key take them all.
+  const bool awaits_body = abandoned.is_truncated && !request.has_head() && !link.is_sending();
+  if (!request.is_server_busy() || (awaits_body && is_overdue)) {
     abandoned.free_at = now();
   } else if (has_continued) {
     // This handler has ignored our close, and learns of a reset only when it writes once more.
     abandoned.free_at = now() + std::min<base::duration>(pause, options_.response_timeout);
     link.abort();
-  } else if ((is_in_transfer || is_overdue) && !link.is_sending()) {
-    link.end_output();
+  } else if (request.has_head() || abandoned.is_truncated || is_overdue) {
+    if (!link.is_sending()) link.end_output();
   }
 }
 
