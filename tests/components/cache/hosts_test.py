@@ -29,7 +29,7 @@ class Instance:
         self.host, self.wall_clock = namespaces.Host(number, f"10.9.0.{number}"), wall_clock
         advertise = advertise or self.host.ip
         if has_more_addresses:
-            for address in f"10.9.0.10{number}/24", f"fd00::{number}/64 nodad", f"fd00::10{number}/64 nodad preferred_lft 0":
+            for address in f"10.9.0.{100 + number}/24", f"fd00::{number}/64 nodad", f"fd00::10{number}/64 nodad preferred_lft 0":
                 self.host.run(f"ip address add dev eth0 {address}")
         self.sidecar = has_sidecar and Sidecar(self.host, [7946, 8946])
         self.clocks, self.log = pathlib.Path(f"/run/clocks{number}"), pathlib.Path(f"/run/log{number}")
@@ -125,15 +125,16 @@ def sidecar_and_bound_address():
 def source_addresses():
     """The cache connects from the address of gossip, even if the system prefers another, unless the IP family differs."""
     instances = []
-    for family, peers in ("10.9.0.10{}", ""), ("[fd00::10{}]", ""), ("10.9.0.10{}", "--peers [::]:9000"):
+    for family, peers in (("10.9.0.10{}", ""), ("[fd00::10{}]", ""), ("10.9.0.10{}", "--peers [::]:9000"),
+                          ("10.9.0.10{}", "--peers 0.0.0.0:9000 --advertise-peers 10.9.0.10{}:9000")):
         first = len(instances) + 1
         for n in first, first + 1:
-            options = f"--bind {family.format(n)}:7946 --allow 10.9.0.96/27 --allow fd00::100/120 {peers}"
+            options = f"--bind {family.format(n)}:7946 --allow 10.9.0.96/27 --allow fd00::100/120 {peers.format(n)}"
             instances.append(Instance(n, options, advertise=family.format(n), seed=family.format(first),
                                       has_more_addresses=True).wait_until_ready())
         assert_one_cache(instances[-2:])
-    assert_one_cache([Instance(n, f"--peers {peers}:8946", seed="10.9.0.7", has_more_addresses=True).wait_until_ready()
-                      for n, peers in [(7, "10.9.0.7"), (8, "[fd00::8]")]])
+    assert_one_cache([Instance(n, f"--peers {peers}:8946", seed="10.9.0.9", has_more_addresses=True).wait_until_ready()
+                      for n, peers in [(9, "10.9.0.9"), (10, "[fd00::10]")]])
 
 
 def without_ipv6():

@@ -27,10 +27,12 @@ message keepalive_message() {
 }
 
 /// A node that listens at a wildcard connects from the same address as gossip. But if it advertises
-/// a separate address, its peers may be on another network, so the system chooses.
+/// another IP address, its peers may be on another network, so the system chooses.
 endpoint wildcard_source(const options& member, const cache_node_options& settings) {
-  return settings.advertise.empty() ? endpoint::parse(member.bind).value_or(endpoint{})
-                                    : endpoint{};
+  const endpoint gossip = endpoint::parse(member.bind).value_or(endpoint{});
+  endpoint advertised = endpoint::parse(settings.advertise).value_or(gossip);
+  advertised.port = gossip.port;
+  return advertised == gossip ? gossip : endpoint{};
 }
 
 std::span<std::uint8_t> as_bytes(std::span<char> text) {
