@@ -39,6 +39,15 @@ class Hangs(Cluster):
         self.assertEqual(waiting.response(), (200, "m2"))
         eventually(lambda: self.call("POST /") == (200, "m2"))
 
+    def test_a_member_whose_key_function_hangs_loses_its_keys_until_it_returns(self):
+        first, second = self.start(HANG_TIMEOUT_MS=None)
+        second.process.send_signal(signal.SIGUSR1)
+        eventually(lambda: self.begin("GET /hang-in-key-function", at=second.address) and not second.is_ready())
+        eventually(lambda: first.metric("ring_nodes") == 1)
+        self.assertEqual(self.call("POST /"), (200, "m1"))
+        second.process.send_signal(signal.SIGUSR1)
+        eventually(lambda: self.call("POST /") == (200, "m2"))
+
     def test_a_server_that_refuses_connections_loses_its_keys_until_it_returns(self):
         _, second = self.start()
         second.server.stop()

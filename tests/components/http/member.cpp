@@ -129,6 +129,7 @@ class event_loop_server {
 };
 
 std::string key_of(const lifering::http_request& request) {
+  if (request.target == "/hang-in-key-function") hang_if_told();
   if (request.target != "/key-in-body") return request.header("X-Tenant");
   if (request.is_body_truncated) throw std::length_error("the body is truncated");
   return request.body;

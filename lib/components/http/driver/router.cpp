@@ -95,6 +95,7 @@ class router_driver final : component {
         [promise](result<> outcome) { promise->set_value(std::move(outcome)); });
     for (base::duration pause{}; terminated.wait_for(pause) == std::future_status::timeout;) {
       const auto next_check = now() + check_interval;
+      watch_router_thread();
       run_check(is_healthy);
       pause = next_check - now();
     }
@@ -104,6 +105,12 @@ class router_driver final : component {
 
  private:
   // On the application's threads.
+
+  /// A key function may block on a deadlocked handler's mutex. This counts checks instead of time,
+  /// because a pause of the whole process is no hang.
+  void watch_router_thread() {
+    if (unseen_checks_++ * check_interval > router_.options.hang_timeout) set_health(false);
+  }
 
   /// The router's thread reports the health, because the check may hang together with the server.
   void run_check(const std::function<bool()>& is_healthy) {
@@ -134,6 +141,12 @@ class router_driver final : component {
   }
 
   // On any thread.
+
+  void set_health(bool is_good) {
+    const base::unique_lock lock(mutex_);
+    if (std::exchange(reported_health_, is_good) != is_good)
+      monitor(router_.member).set_health(is_good);
+  }
 
   /// The delay is a handoff that the leave waits for. A member that had left would forward requests
   /// with a ring that is no longer updated.
@@ -192,12 +205,12 @@ class router_driver final : component {
   }
 
   void report_health() {
+    unseen_checks_ = 0;
     if (now() >= check_deadline_) has_check_passed_ = false;
     const auto server = router_.server.state();
     if (!has_check_passed_.has_value() || server == hang_detector::state::starting) return;
     const bool is_good = *has_check_passed_ && server == hang_detector::state::responsive;
-    if (std::exchange(reported_health_, is_good) != is_good)
-      monitor(router_.member).set_health(is_good);
+    set_health(is_good);
     // If the member is rejected, it leaves, and serve() returns the error.
     if (is_good && !has_served_.exchange(true))
       router_.member.serve_when_joined([](const result<>&) {});
@@ -233,13 +246,14 @@ class router_driver final : component {
   conditions seen_{};
   std::optional<bool> has_check_passed_;  ///< Empty until the first check has ended.
   base::time_point check_deadline_ = base::never;
-  bool reported_health_ = true;
   bool was_hung_ = false;
   base::time_point abort_at_ = base::never;
 
   std::atomic<bool> has_served_{false};
+  std::atomic<int> unseen_checks_{0};  ///< Those that began since the router's thread last ran.
   base::mutex mutex_;  ///< Also keeps an older report from overwriting that of on_leave().
   base::time_point delay_end_ LIFERING_GUARDED_BY(mutex_) = base::never;
+  bool reported_health_ LIFERING_GUARDED_BY(mutex_) = true;
 
   listener failure_listener_;
   std::jthread thread_;
