@@ -24,8 +24,8 @@
 // WebSocket, or the server-sent events of a GET.
 //
 // Guarantees:
-//   - The method, target, body and end-to-end headers arrive unchanged. Bodies of any size pass in
-//     bounded memory.
+//   - The method, target, body and end-to-end headers arrive unchanged, but the router handles
+//     `Expect` and its own `Lifering-` headers. Bodies of any size pass in bounded memory.
 //   - A write is executed at most once. A read that may have been executed is sent once more if its
 //     owner fails, if its server hangs and the key moves, or if a reused connection breaks. Your
 //     server's own errors are never retried.
@@ -39,8 +39,9 @@
 //     knows that key, it must set `Lifering-Key` in its response. A move cuts off no other
 //     response.
 //   - A malformed request gets a 4xx response, and reaches no handler. So does a request line above
-//     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. An error beyond
-//     `max_buffered_body` is found later, and looks to the handler like a client that disconnects.
+//     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. A syntax error in
+//     the part of a body beyond `max_buffered_body` is found later, and looks to the handler like a
+//     client that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
 //   - Requests and unreachable owners are reported with monitor::report_call(). `lifering status`
 //     also shows a hung server.
@@ -131,28 +132,31 @@ struct LIFERING_API http_options {
 
   /// How long your server may take to respond, 100 ms to 1 day. The same limit applies separately
   /// to the wait for a worker, to the arrival of a request's head, and to each pause in a body or
-  /// a stream. So send heartbeats on a quiet stream. A member that forwards a request waits for
-  /// twice its own limit.
+  /// a stream. So send heartbeats on a quiet stream. A member that forwards a request waits twice
+  /// as long for the head of the response.
   ///
-  /// The router can't see a client or a handler read from the socket's receive buffer, so that time
-  /// counts as a pause. It matters if a body of megabytes is read at less than about 100 KB/s.
+  /// The kernel buffers megabytes of a large body, and the router can't see when they are read. So
+  /// a handler must read the last megabytes of an upload, and respond, within this time. With the
+  /// default, a large download can be cut off if its client reads less than about 200 KB/s.
   std::chrono::milliseconds response_timeout{30000};
 
   /// Your server is *hung* if it refuses connections, or has responded to nothing for this time,
-  /// 500 ms to 1 day. Requests then wait in the router, and the member drains after `bad_for`; see
-  /// health_options. After each second without a response, the router sends the probe `OPTIONS /`,
-  /// for which any status suffices. The probe waits for one of the `workers`, so it also detects a
-  /// stuck pool behind an event loop.
+  /// 500 ms to 1 day. Requests then wait in the router, and the member drains after `bad_for` if
+  /// enough peers are healthy; see health_options.
+  ///
+  /// After at most a second without a response, the router sends the probe `OPTIONS /`, for which
+  /// any status suffices. The probe waits for one of the `workers`. If your framework responds to
+  /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
   /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
-  /// occupy all other workers for this long, the member drains briefly. One key's share is too
-  /// small for that, unless there is only one worker. The drain fails no request, but moves the
-  /// streams. To avoid it, set this time above the duration of your slowest request.
+  /// occupy the remaining workers for this long, the member drains briefly. One key can't cause
+  /// that, unless there is only one worker. The drain fails no request, but moves the streams. To
+  /// avoid it, set this time above the duration of your slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
-  /// requests for this time, so that your load balancer can notice. 0 to 1 day. It is part of the
-  /// leave's handoff, and thus ends before three quarters of the leave's timeout have passed.
+  /// requests for this time, so that your load balancer can notice. 0 to 1 day. It is limited to
+  /// less than three quarters of the leave's timeout.
   std::chrono::milliseconds shutdown_delay{5000};
 
   /// The router reads this many bytes of a body before it routes the request, 0 to 1 GiB. A larger
@@ -164,8 +168,8 @@ struct LIFERING_API http_options {
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
   /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
   /// until it can replace one that has gone 2 s without completing a request. An idle connection
-  /// takes about 4 KiB, and is closed after 75 s. A busy one takes up to 400 KiB plus three times
-  /// `max_buffered_body`.
+  /// is closed 75 s after its last response. Beside the kernel's buffers, it takes about 4 KiB, and
+  /// a busy one takes up to 400 KiB plus three times `max_buffered_body`.
   ///
   /// Clients' requests may occupy three quarters of the connections. Those for one member may
   /// occupy half of that share, and those for one key a third. Further requests get status 503.
@@ -202,7 +206,8 @@ class LIFERING_API http_router {
   /// cluster::wait_for_termination(). Call it once, in place of cluster::serve_when_joined() and
   /// monitor::set_health(). The steps are:
   ///   1. The member takes its keys once your server has responded and `is_healthy` has passed.
-  ///   2. The member is unhealthy while your server is hung, or while `is_healthy` fails.
+  ///   2. The member is unhealthy while your server or the key function hangs, or `is_healthy`
+  ///   fails.
   ///   3. When a leave begins, the router forwards to the remaining owners for `shutdown_delay`.
   ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
   ///      `response_timeout` for the remaining responses, and then cuts them off too. Keep your
