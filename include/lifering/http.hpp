@@ -39,9 +39,9 @@
 //     knows that key, it must set `Lifering-Key` in its response. A move cuts off no other
 //     response.
 //   - A malformed request gets a 4xx response, and reaches no handler. So does a request line above
-//     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. A syntax error in
-//     the part of a body beyond `max_buffered_body` is found later, and looks to the handler like a
-//     client that disconnects.
+//     8 KiB, a head above 16 KiB or 128 headers, and a key above 4 KiB. A syntax error in the part
+//     of a body beyond `max_buffered_body` is found later, and looks to the handler like a client
+//     that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
 //   - Requests and unreachable owners are reported with monitor::report_call(). `lifering status`
 //     also shows a hung server.
@@ -206,8 +206,8 @@ class LIFERING_API http_router {
   /// cluster::wait_for_termination(). Call it once, in place of cluster::serve_when_joined() and
   /// monitor::set_health(). The steps are:
   ///   1. The member takes its keys once your server has responded and `is_healthy` has passed.
-  ///   2. The member is unhealthy while your server or the key function hangs, or `is_healthy`
-  ///   fails.
+  ///   2. The member is unhealthy while your server or the key function hangs, and while
+  ///      `is_healthy` fails.
   ///   3. When a leave begins, the router forwards to the remaining owners for `shutdown_delay`.
   ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
   ///      `response_timeout` for the remaining responses, and then cuts them off too. Keep your
