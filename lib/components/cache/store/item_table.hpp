@@ -30,7 +30,7 @@ class item_table {
   ///   - Three buckets: up to two on average, and one in the outgrown arrays that the pool keeps.
   static constexpr std::size_t bytes_per_item = sizeof(item) + sizeof(std::size_t) +
                                                 alignof(std::max_align_t) / 2 +
-                                                sizeof(item_heap::slot) + 3 * sizeof(item*);
+                                                sizeof(item_heap::slot) + 3 * sizeof(void*);
 
   explicit item_table(key_format format = key_format::plain) : format_(format) {}
   item_table(const item_table&) = delete;
