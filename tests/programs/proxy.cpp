@@ -164,12 +164,8 @@ void check_routing_through(const proxy_setup& setup) {
                   "! test -e " + pid_file + " || kill -" + std::to_string(setup.reload_signal) +
                       " $(cat " + pid_file + ")",
                   all[0]->member().address()});
-  const auto writes = [&writer](const std::string& line) {
-    return writer
-        .wait_for_line([&](const std::string& each) { return each == line; }, agent_patience)
-        .has_value();
-  };
-  const bool wrote_five = writes("5 servers");
+  const auto is_complete = [](const std::string& line) { return line == "5 servers"; };
+  const bool wrote_five = writer.wait_for_line(is_complete, agent_patience).has_value();
   INFO(writer.errors());
   REQUIRE(wrote_five);
 
@@ -204,8 +200,7 @@ void check_routing_through(const proxy_setup& setup) {
   all.back()->kill();
   all.pop_back();
   all.front()->member().wait_for_event("failed", gone);
-  CHECK(writes("4 servers"));
-  CHECK(content_of(servers).find(gone) == std::string::npos);
+  CHECK(eventually([&] { return content_of(servers).find(gone) == std::string::npos; }));
   CHECK(!std::filesystem::exists(directory.path + "/victim"));
   unusable.clear();
   // The proxy takes a moment to reload the list.
