@@ -3,6 +3,8 @@ import contextlib
 import hashlib
 import os
 import resource
+import select
+import socket
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -72,6 +74,46 @@ class Workers(Cluster):
                 eventually(lambda: path in self.paths() and (not before or client.has_input()))
                 client.reset()
                 self.assertIn(path, self.call("POST /", key="k")[1])
+
+    def test_a_response_that_has_begun_keeps_its_worker_on_a_server_that_closes_when_its_client_does(self):
+        def script(request):
+            request.send("HTTP/1.1 200 OK|Transfer-Encoding: chunked||1|a|", then_close=True)
+            if not select.select([request.connection], [], [], 2)[0]:
+                finished.append(request.path)
+                request.send("0||")
+
+        self.start(1, WORKERS=2)
+        self.script, finished = lambda request: script(request) if request.path == "/report" else request.respond(text=str(finished)), []
+        client = self.begin("GET /report", key="k")
+        client.read_until("1|a|")
+        client.reset()
+        self.assertIn("/report", self.call("GET /", key="k")[1])
+
+    def test_an_abandoned_response_releases_its_worker_when_it_ends(self):
+        def script(request):
+            request.send("HTTP/1.1 200 OK|Transfer-Encoding: chunked||1|a|")
+            time.sleep(10)
+            ends.append(time.monotonic())
+            request.send("1|b|0||")
+
+        self.start(1, WORKERS=2)
+        self.script, ends = lambda request: script(request) if request.path == "/report" else request.respond(), []
+        client = self.begin("GET /report", key="k")
+        client.read_until("1|a|")
+        client.reset()
+        self.assertEqual(self.call("GET /", key="k")[0], 200)
+        self.assertLess(time.monotonic() - ends[0], 8)
+
+    def test_the_close_of_an_aborted_upload_does_not_arrive_together_with_its_data(self):
+        self.start(1, WORKERS=2)
+        self.script, closes = lambda request: (request.rfile.read(), closes.append(time.monotonic())), []
+        client = self.connect(self.head("PUT /", f"Content-Length: {MIB}|", "k") + "x" * 70000)
+        eventually(lambda: self.seen)
+        began = time.monotonic()
+        client.sendall(b"x")
+        client.shutdown(socket.SHUT_WR)
+        eventually(lambda: closes)
+        self.assertGreaterEqual(closes[0] - began, 0.1)  # libmicrohttpd would miss it, and keep the worker.
 
     def test_a_server_that_misses_a_disconnect_during_an_upload_loses_no_worker(self):
         self.start(1, WORKERS=2, RESPONSE_TIMEOUT_MS=2000)

@@ -16,6 +16,9 @@ constexpr auto server_reuse_time = 500ms;
 /// response timeouts, we close our sending side, so that such a server closes the connection.
 constexpr int abandoned_timeouts = 2;
 
+/// libmicrohttpd misses a close that arrives together with data.
+constexpr auto upload_close_delay = 100ms;
+
 /// As in the gRPC router.
 constexpr auto peer_host_timeout = 5s;
 
@@ -40,6 +43,13 @@ void upstream::read() {
   }
   if (link->has_input_ended() && !link->error()) parser_->on_end_of_input();
   if (has_input && !is_done()) link->acknowledge();
+  unparsed_size_ = link->input().size();
+}
+
+void upstream::discard_input() {
+  if (is_done()) link->consume(link->input().size());  // The frames of a WebSocket.
+  read();
+  response().body.clear();
 }
 
 std::string upstream::failure() const {
@@ -51,6 +61,10 @@ std::string upstream::failure() const {
 bool upstream::is_server_busy() const noexcept {
   if (link->has_input_ended() || is_malformed()) return false;
   return !is_done() || parser_->parsed.status == 101;
+}
+
+bool upstream::is_stream() const {
+  return has_head() && (parser_->parsed.status == 101 || is_event_stream(parser_->parsed));
 }
 
 // prober
@@ -132,8 +146,8 @@ void local_server::abandon(upstream request, worker taken, bool is_truncated) {
   connection& link = *request.link;
   link.set_user(&maintainer_);
   // Unread input means that the handler has not paused, but has been waiting for us.
-  const base::time_point quiet_since = link.input().empty() ? link.last_activity() : now();
-  if (request.has_head()) link.consume(link.input().size());  // Only new input counts as a write.
+  const base::time_point quiet_since = request.has_new_input() ? now() : link.last_activity();
+  if (request.has_head()) request.discard_input();  // Only later input counts as a write.
   abandoned_.push_back({std::move(request), std::move(taken), is_truncated, quiet_since});
   maintainer_.notify();
 }
@@ -143,26 +157,27 @@ void local_server::watch(abandoned_request& abandoned) {
   if (abandoned.free_at != base::never) return;
   upstream& request = abandoned.request;
   connection& link = *request.link;
-  const bool has_continued = request.has_head() && !link.input().empty();
-  if (has_continued) on_response();
-  if (!request.has_head()) {
-    request.read();
-    abandoned.quiet_since = link.last_activity();
-    if (request.has_head()) on_response();
-  }
+  const bool has_written = request.has_new_input();
+  const bool has_continued = has_written && request.has_head();
+  if (!request.has_head()) abandoned.quiet_since = link.last_activity();
+  request.discard_input();
+  if (has_written && request.has_head()) on_response();
 
   const base::duration pause = now() - abandoned.quiet_since;
   const bool is_overdue = pause >= abandoned_timeouts * options_.response_timeout;
   // Some servers miss a close, and then wait forever for the rest of the body. In any other case, a
   // silent handler may be stuck, and freeing its worker would let its key take them all.
   const bool awaits_body = abandoned.is_truncated && !request.has_head() && !link.is_sending();
+  const bool is_upload_settled = abandoned.is_truncated && pause >= upload_close_delay;
   if (!request.is_server_busy() || (awaits_body && is_overdue)) {
     abandoned.free_at = now();
   } else if (has_continued) {
-    // This handler has ignored our close, and learns of a reset only when it writes once more.
+    // This handler has not noticed the disconnect. It learns of a reset when it writes once more.
     abandoned.free_at = now() + std::min<base::duration>(pause, options_.response_timeout);
     link.abort();
-  } else if (request.has_head() || abandoned.is_truncated || is_overdue) {
+  } else if (request.is_stream() || is_upload_settled || is_overdue) {
+    // Only these may never end by themselves. An event loop responds to our close by closing too,
+    // even if its handler continues.
     if (!link.is_sending()) link.end_output();
   }
 }

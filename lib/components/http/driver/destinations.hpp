@@ -31,6 +31,12 @@ class upstream {
   /// Parses the input, and skips interim responses.
   void read();
 
+  /// Like read(), but keeps no part of the body.
+  void discard_input();
+
+  /// Whether anything has arrived since the last read().
+  bool has_new_input() const noexcept { return link->input().size() > unparsed_size_; }
+
   bool has_head() const noexcept { return parser_->has_head && !parser_->error; }
   bool is_done() const noexcept { return parser_->is_done; }
   message& response() noexcept { return parser_->parsed; }
@@ -42,12 +48,16 @@ class upstream {
   /// Whether the server has yet to end its response, or the WebSocket that follows it.
   bool is_server_busy() const noexcept;
 
+  /// Whether the response has turned out to be a WebSocket or server-sent events.
+  bool is_stream() const;
+
   connection::handle link;
 
  private:
   head_limits limits_;
   bool is_head_;
   std::unique_ptr<parser> parser_;
+  std::size_t unparsed_size_ = 0;  ///< The parser leaves the end of a chunk until the next begins.
 };
 
 /// Sends one probe at a time to an address.

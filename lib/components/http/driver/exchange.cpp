@@ -17,13 +17,6 @@ constexpr auto server_connect_timeout = 20ms;
 
 constexpr char client_has_gone[] = "the client has closed its connection";
 
-bool is_event_stream(const message& response) {
-  constexpr std::string_view type = "text/event-stream";
-  if (!response.has_unsized_body) return false;
-  const std::string* const stated = find_header(response.headers, "Content-Type");
-  return stated != nullptr && equals_ignoring_case(stated->substr(0, type.size()), type);
-}
-
 /// Passes on the input of one side of a WebSocket, and then its end. Returns true after the end.
 bool pass_on(connection& from, connection& to) {
   if (!to.is_sending()) {

@@ -55,6 +55,13 @@ std::string take_header(header_list& headers, std::string_view name) {
   return values;
 }
 
+bool is_event_stream(const message& response) {
+  constexpr std::string_view type = "text/event-stream";
+  if (!response.has_unsized_body) return false;
+  const std::string* const stated = find_header(response.headers, "Content-Type");
+  return stated != nullptr && equals_ignoring_case(stated->substr(0, type.size()), type);
+}
+
 void append_header(std::string& out, std::string_view name, std::string_view value) {
   out.append(name).append(": ").append(value).append("\r\n");
 }

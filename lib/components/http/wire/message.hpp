@@ -72,6 +72,9 @@ const std::string* find_header(const header_list& headers, std::string_view name
 /// Removes all headers with this name, and returns their values as one comma-separated list.
 std::string take_header(header_list& headers, std::string_view name);
 
+/// Whether the body of a response consists of server-sent events.
+bool is_event_stream(const message& response);
+
 void append_header(std::string& out, std::string_view name, std::string_view value);
 
 /// Appends a piece of a body, and after the last piece of a chunked body also the final chunk.
