@@ -111,18 +111,23 @@ struct LIFERING_API http_options {
   /// the workers, but at least one; requests with an empty key have no such limit. Further requests
   /// wait in the router, in order for each key, and the keys take turns.
   ///
-  /// If a client disconnects, its worker stays taken until your handler returns. A handler that has
-  /// not begun its response may not see the disconnect for twice `response_timeout`. With
-  /// `event_loop` it sees it immediately, so prefer that for long polls and for many streams.
+  /// If a client disconnects, its worker stays taken while your server works on the request. The
+  /// server sees the disconnect promptly during a stream or an upload. Otherwise it may not until
+  /// it writes, or has been silent for twice `response_timeout`. With `event_loop` it always sees
+  /// it promptly, so prefer that for long polls and for many streams.
   ///
-  /// In two cases, the router can only estimate when the handler returns, so a key can exceed its
-  /// share. A closed stream counts until its second heartbeat after the close, and an aborted
-  /// upload for at most twice `response_timeout`.
+  /// The router sees only the connection, and not your handler. It frees such a worker:
+  ///   - when your server closes the connection. Most event loops do so as soon as they see the
+  ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
+  ///   - if a response that had begun continues, after a further pause as long as the last one.
+  ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
   /// Returns a request's key, which must be the key that your handler uses. If the key is empty, or
   /// there is no function, this member serves the request. The function runs on the router's
-  /// thread, and must not block. If it throws, the client gets status 400.
+  /// thread, and must not block, or the whole router stops until it returns. serve() checks for
+  /// that between its calls of `is_healthy`, and then reports the member as unhealthy. If the
+  /// function throws, the client gets status 400.
   std::function<std::string(const http_request&)> key{};
 
   /// If empty, keys are routed on the cluster ring, and the router listens at `options::service`.
@@ -149,9 +154,10 @@ struct LIFERING_API http_options {
   /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
   /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
-  /// occupy the remaining workers for this long, the member drains briefly. One key can't cause
-  /// that, unless there is only one worker. The drain fails no request, but moves the streams. To
-  /// avoid it, set this time above the duration of your slowest request.
+  /// occupy the remaining workers for this long, the member drains briefly. One key can cause that
+  /// only if there is one worker, or if streams and transfers occupy the other half. The drain
+  /// fails no request, but moves the streams. To avoid it, set this time above the duration of your
+  /// slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
@@ -206,8 +212,7 @@ class LIFERING_API http_router {
   /// cluster::wait_for_termination(). Call it once, in place of cluster::serve_when_joined() and
   /// monitor::set_health(). The steps are:
   ///   1. The member takes its keys once your server has responded and `is_healthy` has passed.
-  ///   2. The member is unhealthy while your server or the key function hangs, and while
-  ///      `is_healthy` fails.
+  ///   2. The member is unhealthy while your server hangs, and while `is_healthy` fails.
   ///   3. When a leave begins, the router forwards to the remaining owners for `shutdown_delay`.
   ///   4. After the leave, the router closes its port and cuts off its streams. It waits up to
   ///      `response_timeout` for the remaining responses, and then cuts them off too. Keep your
