@@ -104,6 +104,21 @@ class Workers(Cluster):
         self.assertEqual(self.call("GET /", key="k")[0], 200)
         self.assertLess(time.monotonic() - ends[0], 8)
 
+    def test_a_client_that_resets_after_the_head_costs_no_worker_although_the_server_never_closes(self):
+        def script(request):
+            request.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            request.send("HTTP/1.1 200 OK|Content-Length: 2||")
+            time.sleep(next(pauses) / 1e5)
+            request.send("ok")
+            self.released.wait()
+
+        self.start(1, WORKERS=1)
+        self.script, pauses = script, iter(range(200))
+        for _ in range(200):  # HAProxy's health checks do this.
+            client = self.begin("POST /", key="k")
+            client.read_until("||")
+            client.reset()
+
     def test_the_close_of_an_aborted_upload_does_not_arrive_together_with_its_data(self):
         self.start(1, WORKERS=2)
         self.script, closes = lambda request: (request.rfile.read(), closes.append(time.monotonic())), []
