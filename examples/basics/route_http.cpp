@@ -15,6 +15,7 @@ int main(int argc, char** argv) {
       .bind = ip + ":7946",     // Gossip, over UDP and TCP.
       .seeds = {argv[3]},       // The gossip addresses or DNS names of some members.
       .service = ip + ":8080",  // The router listens here.
+      .control = ip + ":7947",  // Your load balancer checks /ready here.
   });
   for (const int signal_number : {SIGTERM, SIGINT})
     std::signal(signal_number, [](int) { cluster.begin_leave(); });
@@ -23,9 +24,6 @@ int main(int argc, char** argv) {
   server.set_keep_alive_max_count(1);  // Older versions misread what follows a rejected request.
   server.Get("/", [](const httplib::Request&, httplib::Response& response) {
     response.set_content("served by " + cluster.name() + '\n', "text/plain");
-  });
-  server.Get("/ready", [](const httplib::Request&, httplib::Response& response) {
-    response.status = cluster.readiness().ready ? 200 : 503;
   });
 
   const lifering::http_options routing{

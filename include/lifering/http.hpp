@@ -109,7 +109,8 @@ struct LIFERING_API http_options {
   ///
   /// The router sends the server at most this many requests at a time. One key gets at most half of
   /// the workers, but at least one; requests with an empty key have no such limit. Further requests
-  /// wait in the router, in order for each key, and the keys take turns.
+  /// wait in the router, in order for each key, and the keys take turns. A readiness check would
+  /// wait too, so have your load balancer check GET /ready at `options::control` instead.
   ///
   /// If a client disconnects, its worker stays taken while your server works on the request. The
   /// server sees the disconnect promptly during a stream or an upload. Otherwise it may not until

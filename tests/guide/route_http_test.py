@@ -22,10 +22,10 @@ isolate(needs_root=False)
 with Processes() as processes:
     members = [processes.start([sys.argv[1], f"m{number}", f"127.0.0.{number}", "127.0.0.1:7946"]) for number in (1, 2, 3)]
     eventually(lambda: set(responses(1)) == served_by(1, 2, 3) and responses(1) == responses(2) == responses(3))
-    assert fetch("127.0.0.3:8080", "/ready")[0] == 200
+    assert fetch("127.0.0.3:7947", "/ready")[0] == 200
 
     members[2].terminate()
-    eventually(lambda: fetch("127.0.0.3:8080", "/ready")[0] != 200)
+    eventually(lambda: fetch("127.0.0.3:7947", "/ready")[0] != 200)
     assert set(responses(1)) <= served_by(1, 2, 3)
     assert members[2].wait(PATIENCE) == 0
     assert set(responses(2)) == served_by(1, 2)
