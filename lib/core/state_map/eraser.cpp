@@ -150,6 +150,10 @@ class eraser_driver final : public eraser,
         lock.unlock();  // The query may complete immediately.
         send(*batch);
         lock.lock();
+      } else if (deadline == steady_clock::time_point::max()) {
+        // Some builds of libstdc++ convert a deadline to the system clock. This one would overflow,
+        // and the wait would return at once without releasing the mutex.
+        has_work_.wait(lock);
       } else if (deadline > now) {
         has_work_.wait_until(lock, deadline);
       }

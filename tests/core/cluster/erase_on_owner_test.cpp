@@ -1,5 +1,6 @@
 // state_map::erase_on_owner(). Its Asio form is tested in adapters/asio_test.cpp.
 #include <atomic>
+#include <ctime>
 #include <deque>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
@@ -335,6 +336,15 @@ TEST_CASE_METHOD(three_members, "the erasures of many maps leave room for other 
   CHECK(on_c.front().received() == 0);
   REQUIRE(on_b.front().await_query(0).respond(""));
   on_c.front().await_query(0);
+}
+
+TEST_CASE_METHOD(three_members, "a named map without pending erasures uses no CPU time") {
+  cart_map on_a(a, carts);
+  CHECK(eventually([] {
+    const std::clock_t before = std::clock();
+    std::this_thread::sleep_for(300ms);
+    return std::clock() - before < CLOCKS_PER_SEC / 50;
+  }));
 }
 
 TEST_CASE("an erasure requires a unique name, a running member, and a valid key with an owner") {
