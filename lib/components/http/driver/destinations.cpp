@@ -35,7 +35,7 @@ upstream::upstream(connection::handle opened, head_limits limits, bool is_head)
       parser_(parser::for_response(limits, is_head)) {}
 
 void upstream::read() {
-  const bool has_input = !link->input().empty();
+  const bool has_input = has_new_input();
   link->consume(parser_->feed(link->input()));
   while (has_head() && response().status < 200 && response().status != 101) {
     parser_ = parser::for_response(limits_, is_head_);
@@ -63,7 +63,7 @@ bool upstream::is_server_busy() const noexcept {
   return !is_done() || parser_->parsed.status == 101;
 }
 
-bool upstream::is_stream() const {
+bool upstream::may_never_end() const {
   return has_head() && (parser_->parsed.status == 101 || is_event_stream(parser_->parsed));
 }
 
@@ -175,7 +175,7 @@ void local_server::watch(abandoned_request& abandoned) {
     // This handler has not noticed the disconnect. It learns of a reset when it writes once more.
     abandoned.free_at = now() + std::min<base::duration>(pause, options_.response_timeout);
     link.abort();
-  } else if (request.is_stream() || is_upload_settled || is_overdue) {
+  } else if (request.may_never_end() || is_upload_settled || is_overdue) {
     // Only these may never end by themselves. An event loop responds to our close by closing too,
     // even if its handler continues.
     if (!link.is_sending()) link.end_output();

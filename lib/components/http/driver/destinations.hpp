@@ -48,8 +48,8 @@ class upstream {
   /// Whether the server has yet to end its response, or the WebSocket that follows it.
   bool is_server_busy() const noexcept;
 
-  /// Whether the response has turned out to be a WebSocket or server-sent events.
-  bool is_stream() const;
+  /// Whether the response has turned out to be a WebSocket, or server-sent events for any method.
+  bool may_never_end() const;
 
   connection::handle link;
 
