@@ -33,6 +33,13 @@ class Headers(Cluster):
         self.call("GET /", "X-Forwarded-For: 10.1.1.1|Connection: X-Forwarded-For, X-External, Host|", at=balancer)
         self.assertRegex(self.seen[0], rf"\|host: h\|x-tenant: \w+\|x-external: 1\|X-Forwarded-For: 10.1.1.1, {CLIENT_IP}, 127.0.0.98\|$")
 
+    def test_the_key_function_and_the_server_see_only_the_path_and_query_of_a_url(self):
+        for member in self.start():
+            self.assertEqual(self.call("POST http://h/key-in-body", body=member.key, key="other"), (200, member.name))
+        for target in "https://H", "http://h?a=/b", "http://h//a?b":
+            self.call(f"GET {target}")
+        self.assertEqual(self.paths(), ["/key-in-body", "/key-in-body", "/", "/?a=/b", "//a?b"])
+
     def test_heads_and_keys_have_the_same_limits_on_every_member(self):
         for key in [member.key for member in self.start()]:
             room = 16384 - len(crlf(self.head("GET /", "X: |", key)))

@@ -20,14 +20,14 @@ bool is_host_character(char each) {
   return base::is_unreserved(each) || each == ':' || each == '[' || each == ']' || each == '%';
 }
 
-/// Whether the target is a path, `*`, or a URL on this host; see RFC 9112, section 3.2.
-bool is_target_on(std::string_view host, const http_request& request) {
-  const std::string_view target = request.target;
-  if (target.starts_with('/')) return true;
-  if (target == "*") return request.method == "OPTIONS";
-  if (!target.starts_with("http://") && !target.starts_with("https://")) return false;
-  const std::string_view rest = target.substr(target.find('/') + 2);
-  return equals_ignoring_case(rest.substr(0, rest.find_first_of("/?")), host);
+/// Reduces a URL on this host to its path and query, and leaves any other target unchanged; see
+/// RFC 9112, section 3.2.
+void remove_origin(std::string& target, std::string_view host) {
+  if (!target.starts_with("http://") && !target.starts_with("https://")) return;
+  const std::string_view rest = std::string_view(target).substr(target.find('/') + 2);
+  if (!equals_ignoring_case(rest.substr(0, rest.find_first_of("/?")), host)) return;
+  target.erase(0, target.size() - rest.size() + host.size());
+  if (!target.starts_with('/')) target.insert(target.begin(), '/');
 }
 
 void append_headers(std::string& out, const header_list& headers,
@@ -76,7 +76,7 @@ void incoming_request::identify_sender() {
   if (is_ours) forwarded_ = {base::from_base64(key).value_or(""), may_resend};
 }
 
-/// The key function and the server must see the same host.
+/// The key function and the server must see the same host and path.
 std::optional<http_error> incoming_request::check_target_and_host() {
   if (buffered_.method == "CONNECT") return http_error{501, "CONNECT is not supported"};
   const std::size_t line_size =
@@ -95,10 +95,11 @@ std::optional<http_error> incoming_request::check_target_and_host() {
   const std::string& host = *find_header(headers, "Host");
   if (!std::ranges::all_of(host, is_host_character))
     return http_error{400, "invalid Host header: expected a host and an optional port"};
-  if (!is_target_on(host, buffered_))
-    return http_error{400,
-                      "invalid target: expected a path, or a URL that matches the Host header"};
-  return std::nullopt;
+  std::string& target = buffered_.target;
+  remove_origin(target, host);
+  if (target.starts_with('/') || (target == "*" && buffered_.method == "OPTIONS"))
+    return std::nullopt;
+  return http_error{400, "invalid target: expected a path, or a URL that matches the Host header"};
 }
 
 void incoming_request::buffer_body() {
