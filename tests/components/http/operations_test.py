@@ -57,6 +57,13 @@ class Operations(Cluster):
             self.await_ring([each for each in self.members if each != second])
         self.assertEqual([call for call in failed if (call.method, call.status) != ("POST", 502)], [])
 
+    def test_each_request_is_counted_once_by_the_member_that_its_client_has_called(self):
+        first, second = self.start()
+        for key in first.key, second.key, "":
+            self.assertEqual(self.call("GET /", key=key)[0], 200)
+        counts = [member.metric(f'routed_calls_total{{outcome="{outcome}"}}') for member in self.members for outcome in ("local", "forwarded")]
+        self.assertEqual(counts, [2, 1, 0, 0])
+
     def test_a_leaving_member_is_unready_but_forwards_for_5_s_and_exits_after_its_last_response(self):
         _, second = self.start(SHUTDOWN_DELAY_MS=None)
         self.script = self.hold

@@ -110,13 +110,11 @@ awaitable<std::optional<http_error>> exchange::route() {
       co_return give_up(client_has_gone);
   }
 
-  if (!key_.empty()) {
-    const peer_router* const peer = attempt_->peer.get();
-    const auto first_try = peer != nullptr ? call_outcome::forwarded : call_outcome::local;
-    monitor(router_.member)
-        .report_call(retries_.has_failed_before() ? call_outcome::retried : first_try,
-                     peer != nullptr ? peer->name : std::string_view());
-  }
+  const peer_router* const peer = attempt_->peer.get();
+  const auto first_try = peer != nullptr ? call_outcome::forwarded : call_outcome::local;
+  monitor(router_.member)
+      .report_call(retries_.has_failed_before() ? call_outcome::retried : first_try,
+                   peer != nullptr ? peer->name : std::string_view());
   co_return std::nullopt;
 }
 
