@@ -17,18 +17,19 @@
 // A handler can have its request routed again: it responds with status 421, and puts the request's
 // key into the header `Lifering-Key`. Do that if the key has moved, or if only the handler can find
 // the key and this member doesn't own it. The handler must not have changed anything. After eight
-// such responses, which take about 3 s, the request fails. Prefer a key that the router can find,
-// because it can't limit a tenant's share of the workers before it knows the key.
+// such responses, which take about 3 s, the request fails. It fails after the first if its body
+// exceeds `max_buffered_body`. Prefer a key that the router can find, because requests without one
+// can occupy all workers.
 //
 // GET, HEAD and OPTIONS are *reads*, and all other requests are *writes*. A *stream* is a
 // WebSocket, or the server-sent events of a GET.
 //
 // Guarantees:
-//   - The method, target, body and end-to-end headers arrive unchanged, but the router handles
+//   - The method, path, query, body and end-to-end headers arrive unchanged, but the router handles
 //     `Expect` and its own `Lifering-` headers. Bodies of any size pass in bounded memory.
-//   - A write is executed at most once. A read that may have been executed is sent once more if its
-//     owner fails, if its server hangs and the key moves, or if a reused connection breaks. Your
-//     server's own errors are never retried.
+//   - A write is executed at most once. Until its response begins, a read that may have been
+//     executed is sent once more if its owner fails, if its server hangs and the key moves, or if a
+//     reused connection breaks. Your server's own errors are never retried.
 //   - Until this member has left, a request that has not been sent yet follows its key. It waits up
 //     to 15 s for an owner that this member can reach. It is dropped if its client disconnects,
 //     or closes its sending side while the request waits.
@@ -94,11 +95,13 @@ struct LIFERING_API http_request {
   std::string header(std::string_view name) const;
 };
 
-/// The settings of an http_router. You must set `server` and `workers`. Members may have different
-/// settings, except for `service`.
+/// The settings of an http_router. You must set `server` and `workers`. All members must have the
+/// same `service`. Give them the same `key` and `response_timeout` too, because a member applies
+/// its own to the requests that it forwards.
 struct LIFERING_API http_options {
-  /// The value of `workers` for a server whose handlers never block. No key is then limited, so if
-  /// your requests share a pool, such as one of database connections, specify its size instead.
+  /// The value of `workers` for a server whose handlers never block. Only `max_connections` then
+  /// limits a key's requests. If they share a pool, such as one of database connections, specify
+  /// its size instead.
   static constexpr std::size_t event_loop = std::numeric_limits<std::size_t>::max();
 
   /// The `IP:PORT` of your own server, such as "127.0.0.1:8081". It need not be listening yet.
@@ -107,10 +110,11 @@ struct LIFERING_API http_options {
   /// How many requests your server handles concurrently: the size of its thread pool, or
   /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
   ///
-  /// The router sends the server at most this many requests at a time. One key gets at most half of
-  /// the workers, but at least one; requests with an empty key have no such limit. Further requests
-  /// wait in the router, in order for each key, and the keys take turns. A readiness check would
-  /// wait too, so have your load balancer check GET /ready at `options::control` instead.
+  /// The router sends the server at most this many requests at a time, plus one probe. One key gets
+  /// at most half of the workers, but at least one; requests with an empty key have no such limit.
+  /// Further requests wait in the router, in order for each key, and the keys take turns. A
+  /// readiness check would wait too, so have your load balancer check GET /ready at
+  /// `options::control` instead.
   ///
   /// If a client disconnects, its worker stays taken while your server works on the request. The
   /// server sees the disconnect promptly during a stream or an upload. Otherwise it may not until
@@ -120,7 +124,8 @@ struct LIFERING_API http_options {
   /// The router sees only the connection, and not your handler. It frees such a worker:
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
-  ///   - if a response that had begun continues, after a further pause as long as the last one.
+  ///   - if the response resumes after a pause. The router then resets the connection, and waits as
+  ///     long again.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
@@ -174,12 +179,13 @@ struct LIFERING_API http_options {
 
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
   /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
-  /// until it can replace one that has gone 2 s without completing a request. An idle connection
-  /// is closed 75 s after its last response. Beside the kernel's buffers, it takes about 4 KiB, and
-  /// a busy one takes up to 400 KiB plus three times `max_buffered_body`.
+  /// until it can replace one that has been idle, or sending its request, for 2 s. An idle
+  /// connection is closed 75 s after its last response. Beside the kernel's buffers, it takes about
+  /// 4 KiB, and a busy one takes up to 400 KiB plus three times `max_buffered_body`.
   ///
-  /// Clients' requests may occupy three quarters of the connections. Those for one member may
-  /// occupy half of that share, and those for one key a third. Further requests get status 503.
+  /// Clients' requests may occupy 3/4 of the connections, those for one member 3/8, and those for
+  /// one key, including the empty one, 1/4. Further requests get status 503. With the common
+  /// `ulimit -n` of 1,024, a key can thus have only 85 open requests and streams.
   std::size_t max_connections = 16384;
 
   /// The first option that is invalid, if any.
@@ -220,7 +226,7 @@ class LIFERING_API http_router {
   ///      server running until then.
   ///
   /// With the defaults, steps 3 and 4 take about 7 s. A long response can add `response_timeout`,
-  /// which exceeds the default grace period of Kubernetes.
+  /// and the total then exceeds the default grace period of Kubernetes.
   ///
   /// `is_healthy` is optional. It runs every second on the calling thread, and may block, but
   /// serve() can't return meanwhile. It fails if it returns false, throws, or takes longer than
