@@ -254,6 +254,20 @@ class Reuse(Cluster):
             self.call(f"{method} /", body="GET /hidden HTTP/1.1||")
             self.assertEqual(self.call("GET /victim"), (200, "/victim"))
 
+    def test_a_body_that_a_response_must_not_have_reaches_no_other_client(self):
+        def careless(request):
+            if request.path == "/victim":
+                return request.respond(text="own")
+            request.send(f"HTTP/1.1 {request.path[1:]} X|Content-Length: {len(crlf(OK))}||")
+            request.rfile.peek()  # The body arrives just after the next request on this connection.
+            request.send(OK)
+
+        self.start()
+        self.script = careless
+        for line in "GET /204", "GET /304", "HEAD /200":
+            self.begin(line).read_until("||")
+            self.assertEqual(self.call("GET /victim"), (200, "own"), line)
+
     def test_no_request_fails_if_the_server_closes_connections_as_they_are_reused(self):
         self.start()
         self.script = lambda request: request.send("" if request.is_reused else OK, then_close=request.is_reused)

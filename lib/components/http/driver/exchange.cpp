@@ -17,6 +17,13 @@ constexpr auto server_connect_timeout = 20ms;
 
 constexpr char client_has_gone[] = "the client has closed its connection";
 
+/// Whether another client's request may follow a response with this status. After most errors, a
+/// server may take the unread rest of a head for the next request. Statuses 204 and 304 have no
+/// body, but some servers send the handler's anyway, which would pass for the next response.
+bool permits_reuse(int status) {
+  return status == 404 || (status < 400 && status != 204 && status != 304);
+}
+
 /// Passes on the input of one side of a WebSocket, and then its end. Returns true after the end.
 bool pass_on(connection& from, connection& to) {
   if (!to.is_sending()) {
@@ -367,9 +374,7 @@ void exchange::end_attempt() {
     if (stays_open && is_buffered()) attempt_->peer->put_idle(std::move(sent->link));
   } else if (sent->is_server_busy()) {
     router_.server.abandon(std::move(*sent), std::move(worker), request_.has_more_body());
-  } else if (stays_open && may_reuse_server_connection() &&
-             (response.status < 400 || response.status == 404)) {
-    // After another error, a server may take the unread rest of a head for the next request.
+  } else if (stays_open && may_reuse_server_connection() && permits_reuse(response.status)) {
     router_.server.put_idle(std::move(sent->link));
   }
 }
