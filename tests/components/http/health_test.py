@@ -57,6 +57,14 @@ class Hangs(Cluster):
         self.await_ring(self.members)
         self.assertEqual(self.call("POST /"), (200, "m2"))
 
+    def test_a_forwarded_upload_that_cannot_follow_its_key_waits_for_the_server_to_return(self):
+        first, second = self.start()
+        second.server.stop()
+        upload = self.begin("POST /", body="x" * 70000)
+        eventually(lambda: first.metric("ring_nodes") == 1)
+        self.server("m2", port=second.server.server_address[1])
+        self.assertEqual(upload.response()[0], 200)
+
     def test_slow_requests_of_several_keys_drain_a_member_but_none_fails(self):
         self.start(1)
         _, second = self.start(1, **{**BLOCKING, "HANG_TIMEOUT_MS": 1000})

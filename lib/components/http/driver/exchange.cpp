@@ -210,9 +210,12 @@ awaitable<exchange::attempt_result> exchange::call_server() {
     while (link->is_connecting() && now() < link->opened_at() + timeout)
       co_await changed_.wait_until(link->opened_at() + timeout);
 
+    if (link->error() == std::errc::connection_refused) {
+      server.on_refusal(link->error().message());  // The server is now hung, so the request waits.
+      link.reset();
+      continue;
+    }
     if (link->error()) {
-      if (link->error() == std::errc::connection_refused)
-        server.on_refusal(link->error().message());
       co_return attempt_result{outcome::not_delivered,
                                "failed to connect to the server: " + link->error().message()};
     }
@@ -242,14 +245,12 @@ awaitable<exchange::attempt_result> exchange::call_server() {
 std::optional<exchange::attempt_result> exchange::reason_to_leave_queue(
     base::time_point deadline) const {
   if (client_.has_input_ended()) return attempt_result{outcome::rejected, client_has_gone};
-  const bool is_responsive = router_.server.state() == hang_detector::state::responsive;
-  // A peer can't send a large body again, so such a request stays here if the server may only be
-  // busy.
-  const bool must_stay =
-      is_from_peer() && !is_buffered() && (is_responsive || router_.server.are_all_workers_busy());
+  // A peer can't send a large body again, so this server is the request's only chance.
+  const bool must_stay = is_from_peer() && !is_buffered();
   if (!must_stay && has_key_moved())
     return attempt_result{outcome::not_delivered, "the key has moved"};
   if (now() < deadline) return std::nullopt;
+  const bool is_responsive = router_.server.state() == hang_detector::state::responsive;
   return attempt_result{outcome::rejected, is_responsive ? "timed out waiting for a worker"
                                                          : "the owner's server does not respond"};
 }
