@@ -2,7 +2,6 @@
 // machines, and performs all of their effects. The simulator has its own driver, so it can't cover
 // this.
 #include <atomic>
-#include <ctime>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/routing.hpp>
@@ -12,6 +11,7 @@
 #include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/idle.hpp"
 #include "support/members.hpp"
 #include "support/thrown_by.hpp"
 
@@ -431,11 +431,7 @@ TEST_CASE("ownership threads wake promptly for a timeout or a drain, and sleep w
   CHECK(eventually([&] { return time_of_ten(time_out) < 1s; }));
   REQUIRE(a.keys->wait_balanced(long_timeout));
   CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, long_timeout));
-  CHECK(eventually([] {
-    const std::clock_t before = std::clock();
-    std::this_thread::sleep_for(300ms);
-    return std::clock() - before < CLOCKS_PER_SEC / 50;
-  }));
+  CHECK(eventually(lifering_test::is_process_idle));
 }
 
 TEST_CASE(

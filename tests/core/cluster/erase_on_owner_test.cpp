@@ -1,6 +1,5 @@
 // state_map::erase_on_owner(). Its Asio form is tested in adapters/asio_test.cpp.
 #include <atomic>
-#include <ctime>
 #include <deque>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
@@ -12,6 +11,7 @@
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/idle.hpp"
 #include "support/thrown_by.hpp"
 
 namespace erase_on_owner_test {
@@ -340,11 +340,7 @@ TEST_CASE_METHOD(three_members, "the erasures of many maps leave room for other 
 
 TEST_CASE_METHOD(three_members, "a named map without pending erasures uses no CPU time") {
   cart_map on_a(a, carts);
-  CHECK(eventually([] {
-    const std::clock_t before = std::clock();
-    std::this_thread::sleep_for(300ms);
-    return std::clock() - before < CLOCKS_PER_SEC / 50;
-  }));
+  CHECK(eventually(lifering_test::is_process_idle));
 }
 
 TEST_CASE("an erasure requires a unique name, a running member, and a valid key with an owner") {
