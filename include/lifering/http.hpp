@@ -17,9 +17,9 @@
 // A handler can have its request routed again: it responds with status 421, and puts the request's
 // key into the header `Lifering-Key`. Do that if the key has moved, or if only the handler can find
 // the key and this member doesn't own it. The handler must not have changed anything. After eight
-// such responses, which take about 3 s, the request fails. It fails after the first if its body
-// exceeds `max_buffered_body`. Prefer a key that the router can find, because requests without one
-// can occupy all workers.
+// such responses, which take about 3 s, the request fails. A request whose body exceeds
+// `max_buffered_body` fails after the first such response. Prefer a key that the router can find,
+// because requests without one can occupy all workers.
 //
 // GET, HEAD and OPTIONS are *reads*, and all other requests are *writes*. A *stream* is a
 // WebSocket, or the server-sent events of a GET.
@@ -110,11 +110,11 @@ struct LIFERING_API http_options {
   /// How many requests your server handles concurrently: the size of its thread pool, or
   /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
   ///
-  /// The router sends the server at most this many requests at a time, plus one probe. One key gets
-  /// at most half of the workers, but at least one; requests with an empty key have no such limit.
-  /// Further requests wait in the router, in order for each key, and the keys take turns. A
-  /// readiness check would wait too, so have your load balancer check GET /ready at
-  /// `options::control` instead.
+  /// The router sends the server at most this many requests at a time, plus one probe (see
+  /// `hang_timeout`). One key gets at most half of the workers, but at least one; requests with an
+  /// empty key have no such limit. Further requests wait in the router, in order for each key, and
+  /// the keys take turns. A readiness check would wait too, so have your load balancer check
+  /// GET /ready at `options::control` instead.
   ///
   /// If a client disconnects, its worker stays taken while your server works on the request. The
   /// server sees the disconnect promptly during a stream or an upload. Otherwise it may not until
@@ -124,8 +124,8 @@ struct LIFERING_API http_options {
   /// The router sees only the connection, and not your handler. It frees such a worker:
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
-  ///   - if the response resumes after a pause. The router then resets the connection, and waits as
-  ///     long again.
+  ///   - after a delay, if your server continues a response that had begun. The router resets the
+  ///     connection, and then waits as long as the server had paused, at most `response_timeout`.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
@@ -179,13 +179,16 @@ struct LIFERING_API http_options {
 
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
   /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
-  /// until it can replace one that has been idle, or sending its request, for 2 s. An idle
-  /// connection is closed 75 s after its last response. Beside the kernel's buffers, it takes about
-  /// 4 KiB, and a busy one takes up to 400 KiB plus three times `max_buffered_body`.
+  /// until it can replace one that has been idle for 2 s, or has spent 2 s sending a request's head
+  /// and the buffered part of its body. An idle connection is closed 75 s after its last response.
+  /// Beside the kernel's buffers, it takes about 4 KiB, and a busy one takes up to 400 KiB plus
+  /// three times `max_buffered_body`.
   ///
-  /// Clients' requests may occupy 3/4 of the connections, those for one member 3/8, and those for
-  /// one key, including the empty one, 1/4. Further requests get status 503. With the common
-  /// `ulimit -n` of 1,024, a key can thus have only 85 open requests and streams.
+  /// Clients' requests may occupy at most 3/4 of the connections. Those for one owner may occupy
+  /// 3/8, and those for one key, including the empty key, 1/4. These shares shrink while other
+  /// requests are open. Further requests get status 503, even if they would only wait for an owner.
+  /// With the common `ulimit -n` of 1,024, a member thus admits at most 85 requests and streams
+  /// from the clients of one key.
   std::size_t max_connections = 16384;
 
   /// The first option that is invalid, if any.
