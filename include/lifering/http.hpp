@@ -28,8 +28,9 @@
 //   - The method, path, query, body and end-to-end headers arrive unchanged, but the router handles
 //     `Expect` and its own `Lifering-` headers. Bodies of any size pass in bounded memory.
 //   - A write is executed at most once. Until its response begins, a read that may have been
-//     executed is sent once more if its owner fails, if its server hangs and the key moves, or if a
-//     reused connection breaks. Your server's own errors are never retried.
+//     executed is sent once more if its owner crashes or is declared failed, if its server hangs
+//     and the key moves, or if a reused connection breaks. Your server's own errors are never
+//     retried.
 //   - Until this member has left, a request that has not been sent yet follows its key. It waits up
 //     to 15 s for an owner that this member can reach. It is dropped if its client disconnects,
 //     or closes its sending side while the request waits.
@@ -44,8 +45,8 @@
 //     of a body beyond `max_buffered_body` is found later, and looks to the handler like a client
 //     that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
-//   - Requests and unreachable owners are reported with monitor::report_call(). `lifering status`
-//     also shows a hung server.
+//   - Requests with a valid head and key are reported with monitor::report_call(), and so are
+//     unreachable owners. `lifering status` also shows a hung server.
 //
 // Limits:
 //   - Every request reaches your server from a loopback address, so grant no privilege to that
@@ -54,6 +55,11 @@
 //   - Your server must not parse the body of a request that it has rejected as further requests,
 //     which would bypass the routing. Older versions of cpp-httplib do so, unless you call
 //     `set_keep_alive_max_count(1)`.
+//   - Reads of different keys reuse connections to your server. If a handler sends more than its
+//     response's length, or a second response, another client can therefore receive the excess. A
+//     response with `Connection: close` prevents that.
+//   - A handler must read a request's body before it ends its response. The router discards the
+//     part that it has not passed on by then.
 //   - The router speaks HTTP/1.0 and 1.1 without TLS, also between members. End TLS and HTTP/2 in
 //     your load balancer or service mesh. It drops trailers and interim responses, rejects CONNECT,
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
@@ -110,7 +116,7 @@ struct LIFERING_API http_options {
   /// How many requests your server handles concurrently: the size of its thread pool, or
   /// `event_loop`. A request occupies a worker until its response ends, and so does a stream.
   ///
-  /// The router sends the server at most this many requests at a time, plus one probe (see
+  /// The router sends the server at most this many requests at a time, plus its probes (see
   /// `hang_timeout`). One key gets at most half of the workers, but at least one; requests with an
   /// empty key have no such limit. Further requests wait in the router, in order for each key, and
   /// the keys take turns. A readiness check would wait too, so have your load balancer check
@@ -159,10 +165,12 @@ struct LIFERING_API http_options {
   /// any status suffices. The probe waits for one of the `workers`. If your framework responds to
   /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
-  /// A server whose workers are all receiving or sending bodies is not hung. But if slow requests
-  /// occupy the remaining workers for this long, the member drains briefly. One key can cause that
-  /// only if there is one worker, or if streams and transfers occupy the other half. The drain
-  /// fails no request, but moves the streams. To avoid it, set this time above the duration of your
+  /// A server is not hung while all its workers are sending responses or waiting for clients'
+  /// uploads. But if slow requests occupy the remaining workers for this long, the member drains
+  /// briefly. An upload can count as a slow request if its handler reads more slowly than its
+  /// client sends. One key can cause a drain only if there is one worker, or if streams and
+  /// transfers occupy the other half. The drain is an ordinary move of keys, so running requests
+  /// continue and streams are cut off. To avoid it, set this time above the duration of your
   /// slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
