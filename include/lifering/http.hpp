@@ -45,8 +45,9 @@
 //     of a body beyond `max_buffered_body` is found later, and looks to the handler like a client
 //     that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
-//   - Requests with a valid head and key are reported with monitor::report_call(), and so are
-//     unreachable owners. `lifering status` also shows a hung server.
+//   - Requests and unreachable owners are reported with monitor::report_call(). A request that gets
+//     a 4xx response from the router before it is routed is not reported. `lifering status` also
+//     shows a hung server.
 //
 // Limits:
 //   - Every request reaches your server from a loopback address, so grant no privilege to that
@@ -58,8 +59,8 @@
 //   - Reads of different keys reuse connections to your server. If a handler sends more than its
 //     response's length, or a second response, another client can therefore receive the excess. A
 //     response with `Connection: close` prevents that.
-//   - A handler must read a request's body before it ends its response. The router discards the
-//     part that it has not passed on by then.
+//   - If a handler needs a request's body, it must read the body before it ends its response. Once
+//     the response has ended, the router discards the rest of the body.
 //   - The router speaks HTTP/1.0 and 1.1 without TLS, also between members. End TLS and HTTP/2 in
 //     your load balancer or service mesh. It drops trailers and interim responses, rejects CONNECT,
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
@@ -166,12 +167,12 @@ struct LIFERING_API http_options {
   /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
   /// A server is not hung while all its workers are sending responses or waiting for clients'
-  /// uploads. But if slow requests occupy the remaining workers for this long, the member drains
-  /// briefly. An upload can count as a slow request if its handler reads more slowly than its
-  /// client sends. One key can cause a drain only if there is one worker, or if streams and
-  /// transfers occupy the other half. The drain is an ordinary move of keys, so running requests
-  /// continue and streams are cut off. To avoid it, set this time above the duration of your
-  /// slowest request.
+  /// uploads. But if every worker is busy, some of them with slow requests, and no response begins
+  /// for this long, the member drains briefly. An upload can count as a slow request if its handler
+  /// reads more slowly than its client sends. One key can cause a drain only if there is one
+  /// worker, or if streams and transfers occupy the other half. During the drain, running writes
+  /// continue and streams are cut off. A read whose response has not begun is sent once more, to
+  /// the new owner. To avoid the drain, set this time above the duration of your slowest request.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
@@ -187,10 +188,10 @@ struct LIFERING_API http_options {
 
   /// The limit for the connections of clients and members, 16 to 1,000,000. It is lowered to a
   /// third of the process's limit of file descriptors (`ulimit -n`). A further connection waits
-  /// until it can replace one that has been idle for 2 s, or has spent 2 s sending a request's head
-  /// and the buffered part of its body. An idle connection is closed 75 s after its last response.
-  /// Beside the kernel's buffers, it takes about 4 KiB, and a busy one takes up to 400 KiB plus
-  /// three times `max_buffered_body`.
+  /// until it can replace an existing one. A connection can be replaced if it has been idle for
+  /// 2 s, or has spent 2 s sending a request's head and the buffered part of its body. An idle
+  /// connection is closed 75 s after its last response. Beside the kernel's buffers, it takes about
+  /// 4 KiB, and a busy one takes up to 400 KiB plus three times `max_buffered_body`.
   ///
   /// Clients' requests may occupy at most 3/4 of the connections. Those for one owner may occupy
   /// 3/8, and those for one key, including the empty key, 1/4. These shares shrink while other
