@@ -166,13 +166,16 @@ struct LIFERING_API http_options {
   /// any status suffices. The probe waits for one of the `workers`. If your framework responds to
   /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
-  /// A server is not hung while all its workers are sending responses or waiting for clients'
-  /// uploads. But if every worker is busy, some of them with slow requests, and no response begins
-  /// for this long, the member drains briefly. An upload can count as a slow request if its handler
-  /// reads more slowly than its client sends. One key can cause a drain only if there is one
-  /// worker, or if streams and transfers occupy the other half. During the drain, running writes
+  /// A server doesn't become hung while all its workers are sending responses or waiting for
+  /// clients' uploads. It does if every worker is busy, some of them with slow requests, and no
+  /// response begins for this long. An upload can count as a slow request if its handler reads more
+  /// slowly than its client sends. One key can cause this only if there is one worker, if streams
+  /// and transfers occupy the other half, or if its handlers continue after the router has freed
+  /// their workers. To avoid it, set this time above the duration of your slowest request.
+  ///
+  /// The server counts as hung until it responds again. When the member drains, running writes
   /// continue and streams are cut off. A read whose response has not begun is sent once more, to
-  /// the new owner. To avoid the drain, set this time above the duration of your slowest request.
+  /// the new owner.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding

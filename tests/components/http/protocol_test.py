@@ -268,6 +268,18 @@ class Reuse(Cluster):
             self.begin(line).read_until("||")
             self.assertEqual(self.call("GET /victim"), (200, "own"), line)
 
+    def test_a_server_can_prevent_reuse_with_a_header(self):
+        self.start()
+
+        def careless(request):
+            request.respond(headers=CLOSE, text=request.path)
+            request.rfile.peek()  # A second response follows the next request on this connection.
+            request.send(OK)
+
+        self.script = careless
+        for path in "/first", "/victim":
+            self.assertEqual(self.call(f"GET {path}"), (200, path))
+
     def test_no_request_fails_if_the_server_closes_connections_as_they_are_reused(self):
         self.start()
         self.script = lambda request: request.send("" if request.is_reused else OK, then_close=request.is_reused)
