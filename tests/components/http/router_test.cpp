@@ -151,6 +151,26 @@ TEST_CASE("a member takes keys only while its health check passes") {
   check = behavior::passes;
 }
 
+TEST_CASE("a router closes its port when its member terminates, even if the health check blocks") {
+  std::promise<void> released;
+  std::atomic<bool> has_passed = false, is_blocked = false;
+  service only(numbered(1), {.hang_timeout = 1h, .shutdown_delay = 0s}, [&] {
+    if (!has_passed.exchange(true)) return true;
+    if (!is_blocked.exchange(true)) released.get_future().wait();
+    return true;
+  });
+  CHECK(eventually([&] { return is_blocked.load(); }));
+  CHECK(get(18001, "/") == "m1");
+  SECTION("after a leave") {
+    CHECK(only.member.leave());
+  }
+  SECTION("after stop()") {
+    only.member.stop();
+  }
+  CHECK(eventually([] { return get(18001, "/") == "no response"; }));
+  released.set_value();
+}
+
 TEST_CASE("the shutdown delay doesn't make a leave with a short timeout fail") {
   service only(numbered(1), {.shutdown_delay = 1h});
   REQUIRE(eventually([&] { return only.member.readiness().ready; }));

@@ -90,9 +90,11 @@ class router_driver final : component {
 
   result<> serve(const std::function<bool()>& is_healthy) {
     const auto promise = std::make_shared<std::promise<result<>>>();
-    std::future<result<>> terminated = promise->get_future();
+    const std::shared_future<result<>> terminated = promise->get_future();
     router_.member.wait_for_termination(
         [promise](result<> outcome) { promise->set_value(std::move(outcome)); });
+    // The router's thread watches it too, because a check may block long after the ring has frozen.
+    asio::post(router_.io, [this, terminated] { terminated_ = terminated; });
     for (base::duration pause{}; terminated.wait_for(pause) == std::future_status::timeout;) {
       const auto next_check = now() + check_interval;
       watch_router_thread();
@@ -133,8 +135,7 @@ class router_driver final : component {
     failure_listener_.remove();
     extension_.detach(*this);
     asio::post(router_.io, [this, timeout] {
-      router_.stage = router_stage::closing;
-      abort_at_ = now() + timeout;
+      begin_closing(timeout);
       router_.maintainer.notify();
     });
     thread_.join();
@@ -184,6 +185,7 @@ class router_driver final : component {
   awaitable<void> maintain() {
     local_server& server = router_.server;
     while (!front_end_.is_finished()) {
+      if (has_member_terminated()) begin_closing(router_.options.response_timeout);
       server.maintain(server.are_all_workers_busy() ? front_end_.measure_load() : server_load{});
       router_.peers.maintain();
       if (router_.stage != router_stage::closing) {
@@ -195,6 +197,15 @@ class router_driver final : component {
       co_await router_.maintainer.wait_until(now() + maintenance_interval);
     }
     router_.io.stop();
+  }
+
+  bool has_member_terminated() const {
+    return terminated_.valid() && terminated_.wait_for(0s) == std::future_status::ready;
+  }
+
+  void begin_closing(base::duration timeout) {
+    router_.stage = router_stage::closing;
+    abort_at_ = std::min(abort_at_, now() + timeout);
   }
 
   /// This polls the ring, because a listener of the application could delay an event.
@@ -247,6 +258,7 @@ class router_driver final : component {
   std::optional<bool> has_check_passed_;  ///< Empty until the first check has ended.
   base::time_point check_deadline_ = base::never;
   bool was_hung_ = false;
+  std::shared_future<result<>> terminated_;  ///< Valid once serve() has been called.
   base::time_point abort_at_ = base::never;
 
   std::atomic<bool> has_served_{false};
