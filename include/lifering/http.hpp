@@ -28,8 +28,8 @@
 //   - The method, path, query, body and end-to-end headers arrive unchanged, but the router handles
 //     `Expect` and its own `Lifering-` headers. Bodies of any size pass in bounded memory.
 //   - A write is executed at most once. Until its response begins, a read that may have been
-//     executed is sent once more if its owner crashes or is declared failed, if its server hangs
-//     and the key moves, or if a reused connection breaks. Your server's own errors are never
+//     executed is sent once more if the owner crashes or is declared failed, if the owner's server
+//     hangs and the key moves, or if a reused connection breaks. Your server's own errors are never
 //     retried.
 //   - Until this member has left, a request that has not been sent yet follows its key. It waits up
 //     to 15 s for an owner that this member can reach. It is dropped if its client disconnects,
@@ -45,9 +45,9 @@
 //     of a body beyond `max_buffered_body` is found later, and looks to the handler like a client
 //     that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
-//   - Requests and unreachable owners are reported with monitor::report_call(). A request that gets
-//     a 4xx response from the router before it is routed is not reported. `lifering status` also
-//     shows a hung server.
+//   - Requests and unreachable owners are reported with monitor::report_call(). A request that the
+//     router rejects as invalid before it routes it is not reported. `lifering status` also shows a
+//     hung server.
 //
 // Limits:
 //   - Every request reaches your server from a loopback address, so grant no privilege to that
@@ -123,6 +123,11 @@ struct LIFERING_API http_options {
   /// the keys take turns. A readiness check would wait too, so have your load balancer check
   /// GET /ready at `options::control` instead.
   ///
+  /// Any free worker must be able to take any request. Some servers instead tie several connections
+  /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of
+  /// other keys. With such a server, use a thread per connection, or run slow handlers on a
+  /// separate pool.
+  ///
   /// If a client disconnects, its worker stays taken while your server works on the request. The
   /// server sees the disconnect promptly during a stream or an upload. Otherwise it may not until
   /// it writes, or has been silent for twice `response_timeout`. With `event_loop` it always sees
@@ -131,8 +136,9 @@ struct LIFERING_API http_options {
   /// The router sees only the connection, and not your handler. It frees such a worker:
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
-  ///   - after a delay, if your server continues a response that had begun. The router resets the
-  ///     connection, and then waits as long as the server had paused, at most `response_timeout`.
+  ///   - after a delay, if the response had begun and your server writes more of it. The router
+  ///     resets the connection, which the handler notices at its next write. The delay therefore
+  ///     equals the time between the last two writes, but is at most `response_timeout`.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
@@ -167,15 +173,18 @@ struct LIFERING_API http_options {
   /// it without your handlers, their deadlock is thus noticed once it occupies all workers.
   ///
   /// A server doesn't become hung while all its workers are sending responses or waiting for
-  /// clients' uploads. It does if every worker is busy, some of them with slow requests, and no
-  /// response begins for this long. An upload can count as a slow request if its handler reads more
-  /// slowly than its client sends. One key can cause this only if there is one worker, if streams
-  /// and transfers occupy the other half, or if its handlers continue after the router has freed
-  /// their workers. To avoid it, set this time above the duration of your slowest request.
+  /// clients' uploads. But it becomes hung if every worker is busy, some of them with slow
+  /// requests, and no response begins for this long. To avoid that, set this time at least a second
+  /// above the duration of your slowest request. An upload can count as a slow request if its
+  /// handler reads more slowly than its client sends.
+  ///
+  /// One key normally can't make a server hang, because it gets only half of the workers. It can if
+  /// there is one worker, if streams and transfers occupy the other half, or if its handlers block
+  /// more than its share; see `workers`.
   ///
   /// The server counts as hung until it responds again. When the member drains, running writes
-  /// continue and streams are cut off. A read whose response has not begun is sent once more, to
-  /// the new owner.
+  /// continue and streams are cut off. A read with a key is sent once more, to the new owner,
+  /// unless its response has begun.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
@@ -196,11 +205,12 @@ struct LIFERING_API http_options {
   /// connection is closed 75 s after its last response. Beside the kernel's buffers, it takes about
   /// 4 KiB, and a busy one takes up to 400 KiB plus three times `max_buffered_body`.
   ///
-  /// Clients' requests may occupy at most 3/4 of the connections. Those for one owner may occupy
-  /// 3/8, and those for one key, including the empty key, 1/4. These shares shrink while other
-  /// requests are open. Further requests get status 503, even if they would only wait for an owner.
-  /// With the common `ulimit -n` of 1,024, a member thus admits at most 85 requests and streams
-  /// from the clients of one key.
+  /// Clients' requests may occupy at most 3/4 of all connections. Those for one owner may occupy
+  /// 3/8 of all connections, and those for one key, including the empty key, 1/4. These shares
+  /// shrink while other requests are open. Further requests get status 503, even if they would only
+  /// wait for an owner. With the common `ulimit -n` of 1,024, a member thus admits at most 85
+  /// requests and streams from the clients of one key. The key's owner admits at most 100,
+  /// including those that peers forward.
   std::size_t max_connections = 16384;
 
   /// The first option that is invalid, if any.
