@@ -35,11 +35,19 @@ options numbered(int number) {
   return settings;
 }
 
-/// A member whose server responds with the member's name.
+/// A member whose server responds with the member's name, and to /events with an endless stream.
 struct service {
   explicit service(const options& settings, http_options routing = {},
                    std::function<bool()> is_healthy = {})
       : member(settings) {
+    server.Get("/events", [this](const httplib::Request&, httplib::Response& response) {
+      response.set_chunked_content_provider("text/event-stream", [this](auto, auto& sink) {
+        while (sink.write(":\n\n", 3))
+          std::this_thread::sleep_for(1s);
+        has_stream_ended = true;
+        return false;
+      });
+    });
     server.Get(".*", [this](const httplib::Request&, httplib::Response& response) {
       response.body = member.name();
     });
@@ -60,6 +68,7 @@ struct service {
   }
 
   cluster member;
+  std::atomic<bool> has_stream_ended = false;
   httplib::Server server;
   std::optional<http_router> router;
   std::jthread listening;
@@ -169,6 +178,20 @@ TEST_CASE("a router closes its port when its member terminates, even if the heal
   }
   CHECK(eventually([] { return get(18001, "/") == "no response"; }));
   released.set_value();
+}
+
+TEST_CASE("when serve() has returned, a handler notices that its stream has been cut off") {
+  service only(numbered(1), {.shutdown_delay = 0s});
+  httplib::Client client(own_host(), 18001);
+  client.set_read_timeout(60);
+  const auto response = client.Get("/events", [&](const char*, std::size_t) {
+    only.member.begin_leave();
+    return true;
+  });
+  CHECK_FALSE(response);
+  only.serving.wait();
+  CHECK(eventually([&] { return only.has_stream_ended.load(); }));
+  only.router.reset();  // Otherwise the server would never stop after a failure.
 }
 
 TEST_CASE("the shutdown delay doesn't make a leave with a short timeout fail") {

@@ -206,6 +206,12 @@ void local_server::maintain(server_load load) {
   }
 }
 
+void local_server::disconnect() {
+  abandoned_.clear();
+  pool_.trim(0);
+  prober_.cancel();
+}
+
 // peer_router
 
 peer_router::peer_router(asio::io_context& io, wakeup& maintainer, std::string member_name,

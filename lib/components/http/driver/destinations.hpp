@@ -79,6 +79,8 @@ class prober {
   /// Returns a result when the running probe has ended.
   std::optional<result> poll();
 
+  void cancel() noexcept { probe_.reset(); }
+
  private:
   asio::io_context& io_;
   wakeup& user_;
@@ -125,6 +127,9 @@ class local_server {
 
   /// `load` excludes the abandoned requests. It may be empty while any worker is free.
   void maintain(server_load load);
+
+  /// Closes the connections that belong to no client, since each may keep the server from stopping.
+  void disconnect();
 
  private:
   struct abandoned_request {

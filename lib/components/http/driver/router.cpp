@@ -196,6 +196,7 @@ class router_driver final : component {
       if (now() >= abort_at_) front_end_.abort();
       co_await router_.maintainer.wait_until(now() + maintenance_interval);
     }
+    server.disconnect();
     router_.io.stop();
   }
 
