@@ -66,6 +66,8 @@
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
 //   - One member serves all requests of a key, so a tenant's throughput is limited by that member.
 //     The balancer's `max_width` doesn't apply.
+//   - The router learns of failed members through cluster::on_event(). A listener of yours that
+//     blocks therefore delays the resending of reads.
 //   - Two members can briefly serve the same key; see <lifering/state_map.hpp>.
 #pragma once
 
@@ -137,8 +139,9 @@ struct LIFERING_API http_options {
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
   ///   - after a delay, if the response had begun and your server writes more of it. The router
-  ///     resets the connection, which the handler notices at its next write. The delay therefore
-  ///     equals the time between the last two writes, but is at most `response_timeout`.
+  ///     resets the connection, which the handler notices at its next write. The router expects
+  ///     that write after the same pause as the last one, and waits at most `response_timeout` for
+  ///     it.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
@@ -183,8 +186,8 @@ struct LIFERING_API http_options {
   /// more than its share; see `workers`.
   ///
   /// The server counts as hung until it responds again. When the member drains, running writes
-  /// continue and streams are cut off. A read with a key is sent once more, to the new owner,
-  /// unless its response has begun.
+  /// continue, and the streams of its keys are cut off. A read with a key is sent once more, to the
+  /// new owner, unless its response has begun.
   std::chrono::milliseconds hang_timeout{5000};
 
   /// When a leave begins, the member becomes unready and releases its keys, but keeps forwarding
@@ -207,9 +210,9 @@ struct LIFERING_API http_options {
   ///
   /// Clients' requests may occupy at most 3/4 of all connections. Those for one owner may occupy
   /// 3/8 of all connections, and those for one key, including the empty key, 1/4. These shares
-  /// shrink while other requests are open. Further requests get status 503, even if they would only
-  /// wait for an owner. With the common `ulimit -n` of 1,024, a member thus admits at most 85
-  /// requests and streams from the clients of one key. The key's owner admits at most 100,
+  /// shrink while other requests are open, and a key can exceed its share when it moves. Further
+  /// requests get status 503, even if they would only wait for an owner. With the common `ulimit
+  /// -n` of 1,024, a key's share is thus 85 requests and streams. The key's owner admits up to 100,
   /// including those that peers forward.
   std::size_t max_connections = 16384;
 
