@@ -99,7 +99,7 @@ TEST_CASE("a key gets half of the workers, and waiting keys take turns") {
   };
   for (const row& each : rows) {
     INFO(each.arrivals);
-    worker_queue queue(each.workers);
+    worker_queue queue(each.workers, [] { return base::time_point{}; });
     std::vector<std::unique_ptr<worker_queue::ticket>> tickets;
     std::vector<std::size_t> order;
     std::string started;
@@ -117,9 +117,43 @@ TEST_CASE("a key gets half of the workers, and waiting keys take turns") {
   }
 }
 
+TEST_CASE("a turn serves the requests that were waiting when it began, for up to 100 ms") {
+  struct row {
+    int waiting;              ///< The key's requests when its turn begins.
+    base::duration duration;  ///< Each request takes this long, while another one arrives.
+    int served;               ///< How many of them precede the request of the next key.
+  };
+  const row rows[] = {{1, 1ms, 1}, {50, 1ms, 50}, {500, 1ms, 100}, {50, 40ms, 3}, {50, 2s, 1}};
+  for (const row& each : rows) {
+    for (const char* key : {"a", ""}) {
+      INFO("row " << &each - rows << ", key '" << key << "'");
+      base::time_point now{};
+      worker_queue queue(2, [&] { return now; });
+      const worker_queue::ticket stream(queue, "stream", [] {});
+      std::optional<worker_queue::ticket> slow(std::in_place, queue, "slow", [] {});
+      std::list<worker_queue::ticket> requests;
+      for (int i = 0; i < each.waiting; ++i)
+        requests.emplace_back(queue, key, [] {});
+      const worker_queue::ticket next(queue, "next", [] {});
+      now += 10s;
+      slow.reset();
+
+      int served = 0;
+      for (; requests.front().has_worker() && served < 1000; ++served) {
+        now += each.duration;
+        requests.emplace_back(queue, key, [] {});
+        requests.pop_front();
+      }
+      CHECK(served == each.served);
+      CHECK(next.has_worker());
+    }
+  }
+}
+
 TEST_CASE("with random arrivals and departures, a request waits only if a limit requires it") {
   base::rng random(1);
-  worker_queue queue(6);
+  base::time_point now{};
+  worker_queue queue(6, [&] { return now += 5ms; });
   std::vector<std::pair<std::size_t, std::unique_ptr<worker_queue::ticket>>> requests;
   for (int step = 0; step < 3000; ++step) {
     if (const auto index = random.below(20); index < requests.size()) {

@@ -103,7 +103,7 @@ local_server::local_server(asio::io_context& io, const http_options& options, st
       address_(*endpoint::parse(options.server)),
       max_idle_(max_idle),
       maintainer_(maintainer),
-      queue_(options.workers),
+      queue_(options.workers, now),
       detector_(options.hang_timeout, now()),
       prober_(io, maintainer) {}
 

@@ -13,13 +13,22 @@
 #include <string>
 #include <utility>
 
+#include "base/time.hpp"
+
 namespace lifering::http_detail {
 
 /// A key gets at most half of the workers, and its requests get them in order. The keys that wait
-/// take turns, so that a long backlog delays another key by only one request.
+/// take turns, so that a long backlog delays another key by only one turn.
+///
+/// In its turn, a key uses one worker for the requests that were waiting when the turn began, one
+/// after another. With only one request per turn, a key with many fast requests would starve behind
+/// keys with slow ones. So would the requests with an empty key, which share one turn.
 class worker_queue {
  public:
   class ticket;
+
+  /// A turn begins no further request after this time.
+  static constexpr std::chrono::milliseconds max_turn{100};
 
  private:
   struct key_state {
@@ -50,6 +59,7 @@ class worker_queue {
       } else {
         --state.running;
         --queue_.running_;
+        queue_.continue_turn(state, turn_began_at_);
       }
       queue_.on_change(state);
       if (state.running == 0 && state.waiting.empty()) queue_.keys_.erase(key_);
@@ -66,10 +76,13 @@ class worker_queue {
     worker_queue& queue_;
     const key_map::iterator key_;
     const std::function<void()> on_turn_;
+    const base::time_point arrived_at_ = queue_.clock_();
+    base::time_point turn_began_at_{};
     std::optional<std::list<ticket*>::iterator> position_;
   };
 
-  explicit worker_queue(std::size_t workers) noexcept : workers_(workers) {}
+  worker_queue(std::size_t workers, std::function<base::time_point()> clock)
+      : workers_(workers), clock_(std::move(clock)) {}
 
   std::size_t free_workers() const noexcept { return workers_ - running_; }
 
@@ -78,15 +91,25 @@ class worker_queue {
     update_turn(changed);
     while (free_workers() > 0 && !turns_.empty()) {
       key_state& next = *turns_.front();
-      ticket& first = *next.waiting.front();
-      next.waiting.pop_front();
-      first.position_.reset();
-      ++next.running;
-      ++running_;
       turns_.splice(turns_.end(), turns_, turns_.begin());
-      update_turn(next);
-      first.on_turn_();
+      start_next_request(next, clock_());
     }
+  }
+
+  void continue_turn(key_state& key, base::time_point began_at) {
+    const bool was_waiting = !key.waiting.empty() && key.waiting.front()->arrived_at_ < began_at;
+    if (was_waiting && clock_() < began_at + max_turn) start_next_request(key, began_at);
+  }
+
+  void start_next_request(key_state& key, base::time_point turn_began_at) {
+    ticket& first = *key.waiting.front();
+    key.waiting.pop_front();
+    first.position_.reset();
+    first.turn_began_at_ = turn_began_at;
+    ++key.running;
+    ++running_;
+    update_turn(key);
+    first.on_turn_();
   }
 
   void update_turn(key_state& key) {
@@ -96,6 +119,7 @@ class worker_queue {
   }
 
   const std::size_t workers_;
+  const std::function<base::time_point()> clock_;
   std::size_t running_ = 0;
   key_map keys_;
   std::list<key_state*> turns_;  ///< The keys that wait and are below their limit.
