@@ -66,8 +66,8 @@
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
 //   - One member serves all requests of a key, so a tenant's throughput is limited by that member.
 //     The balancer's `max_width` doesn't apply.
-//   - The router learns of failed members through cluster::on_event(). A listener of yours that
-//     blocks therefore delays the resending of reads.
+//   - The router learns of failed members through cluster::on_event(). While a listener of yours
+//     blocks, a read that was sent to a frozen owner is not sent again, and can time out.
 //   - Two members can briefly serve the same key; see <lifering/state_map.hpp>.
 #pragma once
 
@@ -122,8 +122,9 @@ struct LIFERING_API http_options {
   /// The router sends the server at most this many requests at a time, plus its probes (see
   /// `hang_timeout`). One key gets at most half of the workers, but at least one; requests with an
   /// empty key have no such limit. Further requests wait in the router, in order for each key, and
-  /// the keys take turns. A readiness check would wait too, so have your load balancer check
-  /// GET /ready at `options::control` instead.
+  /// the keys take turns. In its turn, a key starts its waiting requests one after another for up
+  /// to 100 ms. A readiness check would wait too, so have your load balancer check GET /ready at
+  /// `options::control` instead.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of
@@ -139,9 +140,8 @@ struct LIFERING_API http_options {
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
   ///   - after a delay, if the response had begun and your server writes more of it. The router
-  ///     resets the connection, which the handler notices at its next write. The router expects
-  ///     that write after the same pause as the last one, and waits at most `response_timeout` for
-  ///     it.
+  ///     resets the connection, which the handler notices at its next write. The router assumes
+  ///     that this write follows after the same pause as the last one, at most `response_timeout`.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
