@@ -123,8 +123,9 @@ struct LIFERING_API http_options {
   /// `hang_timeout`). One key gets at most half of the workers, but at least one; requests with an
   /// empty key have no such limit. Further requests wait in the router, in order for each key, and
   /// the keys take turns. In its turn, a key starts its waiting requests one after another for up
-  /// to 100 ms. A readiness check would wait too, so have your load balancer check GET /ready at
-  /// `options::control` instead.
+  /// to 100 ms. A turn lasts longer if a request is slow, so a saturated server favors the keys
+  /// with slow requests. A readiness check would wait too, so have your load balancer check
+  /// GET /ready at `options::control` instead.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of
