@@ -130,8 +130,11 @@ TEST_CASE("requests are routed on a service ring, at the addresses of that servi
   REQUIRE(eventually([&] { return first.member.ring().size() == 3; }));
   for (int i = 0; i < 30; ++i) {
     const std::string key = '/' + std::to_string(i);
-    const auto ring = first.member.ring("web");
-    CHECK(get(19001, key) == ring.owner(key)->name);
+    // On a starved machine, the ring can change between the lookup and the request.
+    CHECK(eventually([&] {
+      const auto ring = first.member.ring("web");
+      return ring.size() == 2 && get(19001, key) == ring.owner(key)->name;
+    }));
   }
 }
 
