@@ -212,9 +212,9 @@ struct LIFERING_API http_options {
   /// Clients' requests may occupy at most 3/4 of all connections. Those for one owner may occupy
   /// 3/8 of all connections, and those for one key, including the empty key, 1/4. These shares
   /// shrink while other requests are open, and a key can exceed its share when it moves. Further
-  /// requests get status 503, even if they would only wait for an owner. With the common `ulimit
-  /// -n` of 1,024, a key's share is thus 85 requests and streams. The key's owner admits up to 100,
-  /// including those that peers forward.
+  /// requests get status 503, even if they would only wait for an owner. With the common
+  /// `ulimit -n` of 1,024, a key's share is thus 85 requests and streams. The key's owner admits up
+  /// to 100, including those that peers forward.
   std::size_t max_connections = 16384;
 
   /// The first option that is invalid, if any.
