@@ -121,11 +121,14 @@ struct LIFERING_API http_options {
   ///
   /// The router sends the server at most this many requests at a time, plus its probes (see
   /// `hang_timeout`). One key gets at most half of the workers, but at least one; requests with an
-  /// empty key have no such limit. Further requests wait in the router, in order for each key, and
-  /// the keys take turns. In its turn, a key starts its waiting requests one after another for up
-  /// to 100 ms. A turn lasts longer if a request is slow, so a saturated server favors the keys
-  /// with slow requests. A readiness check would wait too, so have your load balancer check
-  /// GET /ready at `options::control` instead.
+  /// empty key have no such limit. Further requests wait in the router, in order for each key. A
+  /// readiness check would wait too, so have your load balancer check GET /ready at
+  /// `options::control` instead.
+  ///
+  /// The waiting keys get roughly equal shares of the workers' time, and the empty key counts as
+  /// one key. Under lasting overload, the keys that ask for the most therefore time out first. A
+  /// key with slow requests can get more than its share, because the router never interrupts a
+  /// request, and regularly serves the key that has waited longest.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of

@@ -1,6 +1,6 @@
 # The HTTP router: its rules as tables, its public class, and whole clusters of real processes.
 
-lifering_test(http_rules SOURCES rules_test.cpp LAYERS base)
+lifering_test(http_rules SOURCES rules_test.cpp worker_queue_test.cpp LAYERS base)
 
 if(NOT LIFERING_HTTP OR NOT LIFERING_CONTROL OR NOT lifering_httplib_FOUND)
   message(STATUS "Skipping the tests of the HTTP router: requires lifering::http, lifering::control and cpp-httplib")

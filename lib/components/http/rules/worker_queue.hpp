@@ -5,6 +5,7 @@
 #pragma once
 
 #include <algorithm>
+#include <chrono>
 #include <cstddef>
 #include <functional>
 #include <list>
@@ -17,37 +18,64 @@
 
 namespace lifering::http_detail {
 
-/// A key gets at most half of the workers, and its requests get them in order. The keys that wait
-/// take turns, so that a long backlog delays another key by only one turn.
+/// A key gets at most half of the workers, and its requests get them in order. A free worker goes
+/// to the waiting key that has used the least worker time. If the keys took turns instead, a key
+/// with many fast requests would starve behind keys with slow ones.
 ///
-/// In its turn, a key uses one worker for the requests that were waiting when the turn began, one
-/// after another. With only one request per turn, a key with many fast requests would starve behind
-/// keys with slow ones. So would the requests with an empty key, which share one turn.
+/// This is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). As in Kubernetes' API
+/// Priority and Fairness, a request is charged an estimate when it starts, which is corrected when
+/// it ends. Otherwise one key would get every free worker until its first request had ended.
+///
+/// Each operation takes O(log n) time for n keys that have requests.
 class worker_queue {
  public:
   class ticket;
 
-  /// A turn begins no further request after this time.
-  static constexpr std::chrono::milliseconds max_turn{100};
-
  private:
+  /// Thousands of workers would overflow a count of nanoseconds within weeks.
+  using worker_time = std::chrono::duration<double>;
+
+  /// A stream would otherwise be charged for hours.
+  static constexpr worker_time max_cost{5};
+
+  /// Once requests that overtook others have cost this much, the key that has waited longest goes
+  /// next. After one slow request, a key would otherwise wait until each of hundreds of keys had
+  /// used as much, and its requests would time out.
+  static constexpr worker_time max_overtaking{1};
+
+  struct key_state;
+  using key_map = std::map<std::string, key_state>;
+  using usage_order = std::multimap<worker_time, key_state*>;
+  using waiting_order = std::list<key_state*>;
+
+  /// Where a key stands while it is ready, which means that it waits and is below its limit.
+  struct ready_position {
+    usage_order::iterator by_usage;
+    waiting_order::iterator by_wait;
+  };
+
   struct key_state {
     std::size_t limit = 0;
     std::size_t running = 0;
     std::list<ticket*> waiting{};
-    std::optional<std::list<key_state*>::iterator> turn{};  ///< Its position in `turns_`.
+    worker_time usage{};      ///< Only its distance from `virtual_time_` matters.
+    worker_time last_cost{};  ///< The estimate for its next request.
+    std::optional<ready_position> ready{};
+
+    bool is_idle() const noexcept { return running == 0 && waiting.empty(); }
   };
-  using key_map = std::map<std::string, key_state>;
 
  public:
   /// One request's place in the queue, and later its worker. Destroying it releases either.
   class ticket {
    public:
-    /// `on_turn` is called when the ticket gets a worker. It must not use the queue.
-    ticket(worker_queue& queue, const std::string& key, std::function<void()> on_turn)
-        : queue_(queue), key_(queue.keys_.try_emplace(key).first), on_turn_(std::move(on_turn)) {
+    /// `on_start` is called when the ticket gets a worker. It must not use the queue.
+    ticket(worker_queue& queue, const std::string& key, std::function<void()> on_start)
+        : queue_(queue), key_(queue.keys_.try_emplace(key).first), on_start_(std::move(on_start)) {
       key_state& state = key_->second;
       state.limit = key.empty() ? queue.workers_ : std::max<std::size_t>(queue.workers_ / 2, 1);
+      // A key saves up no credit while it waits for nothing.
+      if (state.waiting.empty()) state.usage = std::max(state.usage, queue.virtual_time_);
       position_ = state.waiting.insert(state.waiting.end(), this);
       queue_.on_change(state);
     }
@@ -57,12 +85,10 @@ class worker_queue {
       if (position_) {
         state.waiting.erase(*position_);
       } else {
-        --state.running;
-        --queue_.running_;
-        queue_.continue_turn(state, turn_began_at_);
+        queue_.end_request(state, *this);
       }
       queue_.on_change(state);
-      if (state.running == 0 && state.waiting.empty()) queue_.keys_.erase(key_);
+      if (state.is_idle()) queue_.keys_.erase(key_);
     }
 
     ticket(const ticket&) = delete;
@@ -75,10 +101,11 @@ class worker_queue {
 
     worker_queue& queue_;
     const key_map::iterator key_;
-    const std::function<void()> on_turn_;
-    const base::time_point arrived_at_ = queue_.clock_();
-    base::time_point turn_began_at_{};
+    const std::function<void()> on_start_;
     std::optional<std::list<ticket*>::iterator> position_;
+    base::time_point started_at_{};
+    worker_time estimate_{};
+    bool has_overtaken_ = false;
   };
 
   worker_queue(std::size_t workers, std::function<base::time_point()> clock)
@@ -88,41 +115,78 @@ class worker_queue {
 
  private:
   void on_change(key_state& changed) {
-    update_turn(changed);
-    while (free_workers() > 0 && !turns_.empty()) {
-      key_state& next = *turns_.front();
-      turns_.splice(turns_.end(), turns_, turns_.begin());
-      start_next_request(next, clock_());
+    update_readiness(changed);
+    while (free_workers() > 0 && !by_wait_.empty()) {
+      if (overtaking_ < max_overtaking) {
+        start_request(*by_usage_.begin()->second);
+      } else {
+        // Its excess is forgiven, or it would have to wait like this for each further request.
+        key_state& longest_waiting = *by_wait_.front();
+        set_usage(longest_waiting, std::min(longest_waiting.usage, virtual_time_));
+        start_request(longest_waiting);
+      }
     }
   }
 
-  void continue_turn(key_state& key, base::time_point began_at) {
-    const bool was_waiting = !key.waiting.empty() && key.waiting.front()->arrived_at_ < began_at;
-    if (was_waiting && clock_() < began_at + max_turn) start_next_request(key, began_at);
-  }
-
-  void start_next_request(key_state& key, base::time_point turn_began_at) {
+  void start_request(key_state& key) {
     ticket& first = *key.waiting.front();
-    key.waiting.pop_front();
     first.position_.reset();
-    first.turn_began_at_ = turn_began_at;
+    first.started_at_ = clock_();
+    first.estimate_ = key.last_cost;
+    first.has_overtaken_ = &key != by_wait_.front();
+    key.waiting.pop_front();
     ++key.running;
     ++running_;
-    update_turn(key);
-    first.on_turn_();
+
+    virtual_time_ = std::max(virtual_time_, key.usage);
+    remove_from_ready(key);
+    set_usage(key, key.usage + first.estimate_);
+    update_readiness(key);
+    first.on_start_();
   }
 
-  void update_turn(key_state& key) {
-    const bool needs_turn = !key.waiting.empty() && key.running < key.limit;
-    if (needs_turn && !key.turn) key.turn = turns_.insert(turns_.end(), &key);
-    if (!needs_turn && key.turn) turns_.erase(*std::exchange(key.turn, std::nullopt));
+  void end_request(key_state& key, const ticket& ended) {
+    --key.running;
+    --running_;
+    const worker_time cost = std::min<worker_time>(clock_() - ended.started_at_, max_cost);
+    key.last_cost = cost;
+    set_usage(key, key.usage + cost - ended.estimate_);
+    if (ended.has_overtaken_ && !by_wait_.empty()) overtaking_ += cost;
+    // An idle key is forgotten, so future keys are charged in its place. Otherwise a steady supply
+    // of new keys would overtake every key that has used anything.
+    if (key.is_idle()) virtual_time_ += cost / static_cast<double>(keys_.size());
+  }
+
+  void set_usage(key_state& key, worker_time usage) {
+    key.usage = usage;
+    if (!key.ready) return;
+    auto node = by_usage_.extract(key.ready->by_usage);
+    node.key() = usage;
+    key.ready->by_usage = by_usage_.insert(std::move(node));
+  }
+
+  void update_readiness(key_state& key) {
+    const bool is_ready = !key.waiting.empty() && key.running < key.limit;
+    if (is_ready && !key.ready)
+      key.ready = {by_usage_.emplace(key.usage, &key), by_wait_.insert(by_wait_.end(), &key)};
+    if (!is_ready && key.ready) remove_from_ready(key);
+  }
+
+  void remove_from_ready(key_state& key) {
+    if (&key == by_wait_.front()) overtaking_ = {};
+    by_usage_.erase(key.ready->by_usage);
+    by_wait_.erase(key.ready->by_wait);
+    key.ready.reset();
   }
 
   const std::size_t workers_;
   const std::function<base::time_point()> clock_;
   std::size_t running_ = 0;
-  key_map keys_;
-  std::list<key_state*> turns_;  ///< The keys that wait and are below their limit.
+  key_map keys_;                ///< The keys that have requests.
+  usage_order by_usage_;        ///< The ready keys. Those with equal usage take turns.
+  waiting_order by_wait_;       ///< The same keys, by how long they have waited for a worker.
+  worker_time virtual_time_{};  ///< The usage with which a new key begins.
+  worker_time overtaking_{};    ///< It begins anew with each first key of `by_wait_`.
 };
 
 }  // namespace lifering::http_detail

@@ -1,0 +1,200 @@
+// Which request gets the next worker, in single steps and under minutes of simulated overload.
+#include "http/rules/worker_queue.hpp"
+
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "base/rng.hpp"
+#include "support/catch.hpp"
+
+namespace lifering::http_detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Clients that each send their next request when the previous one has ended.
+struct workload {
+  std::string prefix;  ///< Of its keys. If it is empty, so are they.
+  int keys;            ///< The clients are spread evenly over them.
+  int clients;
+  base::duration duration;  ///< The mean time for which a request occupies a worker.
+};
+
+/// As `workload::keys`, it gives each request a key of its own.
+constexpr int new_keys = 0;
+
+/// What the last workload experiences in two minutes beside the others.
+class simulation {
+ public:
+  simulation(std::size_t workers, std::vector<workload> workloads)
+      : workloads_(std::move(workloads)), queue_(workers, [this] { return now_; }) {
+    for (const workload& load : workloads_)
+      for (int client = 0; client < load.clients; ++client)
+        send(load, client);
+    while (events_.begin()->first < end) {
+      const auto event = events_.extract(events_.begin());
+      now_ = event.key();
+      event.mapped()();
+    }
+    for (const request& each : requests_)
+      if (!each.ticket->has_worker()) record_wait(each);
+  }
+
+  double mean_workers = 0;
+  double longest_wait = 0;  ///< In seconds.
+
+ private:
+  static constexpr base::time_point end{2min};
+
+  /// Before this time, the queue has not yet seen a request of each key end.
+  static constexpr base::time_point settled{20s};
+
+  struct request {
+    const workload& load;
+    int client;
+    base::time_point sent_at;
+    std::unique_ptr<worker_queue::ticket> ticket{};
+  };
+
+  static double seconds(base::duration time) { return std::chrono::duration<double>(time).count(); }
+
+  void send(const workload& load, int client) {
+    const int number = load.keys == new_keys ? ++new_keys_ : client % load.keys;
+    const std::string key = load.prefix.empty() ? "" : load.prefix + std::to_string(number);
+    const auto sent = requests_.insert(requests_.end(), {load, client, now_});
+    sent->ticket = std::make_unique<worker_queue::ticket>(queue_, key, [this, sent] { run(sent); });
+  }
+
+  void run(std::list<request>::iterator started) {
+    const workload& load = started->load;
+    const base::duration duration = load.duration * static_cast<int>(50 + random_.below(101)) / 100;
+    record_wait(*started);
+    if (&load == &workloads_.back()) mean_workers += seconds(duration) / seconds(2min);
+    events_.emplace(now_ + duration, [this, started, &load, client = started->client] {
+      requests_.erase(started);
+      send(load, client);
+    });
+  }
+
+  void record_wait(const request& waited) {
+    if (&waited.load == &workloads_.back() && now_ >= settled)
+      longest_wait = std::max(longest_wait, seconds(now_ - waited.sent_at));
+  }
+
+  const std::vector<workload> workloads_;
+  base::rng random_{1};
+  base::time_point now_{};
+  int new_keys_ = 0;
+  std::multimap<base::time_point, std::function<void()>> events_;
+  worker_queue queue_;
+  std::list<request> requests_;
+};
+
+TEST_CASE("a key gets half of the workers, and keys with equal usage take turns") {
+  struct row {
+    std::size_t workers;
+    std::string arrivals;  ///< One letter for each request's key. "-" is the empty key.
+    std::string first;     ///< The requests that start immediately.
+    std::string later;     ///< The others, if the requests end in the order in which they start.
+  };
+  const row rows[] = {
+      {4, "aaaab", "aab", "aa"}, {4, "aaabbbc", "aabb", "cab"}, {3, "aab", "ab", "a"},
+      {1, "aaab", "a", "baa"},   {4, "-----a", "----", "a-"},   {SIZE_MAX, "aaaaaa", "aaaaaa", ""},
+  };
+  for (const row& each : rows) {
+    INFO(each.arrivals);
+    worker_queue queue(each.workers, [] { return base::time_point{}; });
+    std::vector<std::unique_ptr<worker_queue::ticket>> tickets;
+    std::vector<std::size_t> order;
+    std::string started;
+    for (const char key : each.arrivals) {
+      tickets.push_back(std::make_unique<worker_queue::ticket>(
+          queue, std::string(key == '-' ? 0 : 1, key), [&, key, index = tickets.size()] {
+            order.push_back(index);
+            started += key;
+          }));
+    }
+    CHECK(std::exchange(started, {}) == each.first);
+    for (std::size_t i = 0; i < order.size(); ++i)
+      tickets[order[i]].reset();
+    CHECK(started == each.later);
+  }
+}
+
+TEST_CASE("with random arrivals and departures, a request waits only if a limit requires it") {
+  base::rng random(1);
+  base::time_point now{};
+  worker_queue queue(6, [&] { return now += 5ms; });
+  std::vector<std::pair<std::size_t, std::unique_ptr<worker_queue::ticket>>> requests;
+  for (int step = 0; step < 3000; ++step) {
+    if (const auto index = random.below(20); index < requests.size()) {
+      requests.erase(requests.begin() + static_cast<std::ptrdiff_t>(index));
+    } else {
+      const std::size_t key = random.below(4);
+      requests.emplace_back(
+          key, std::make_unique<worker_queue::ticket>(queue, std::to_string(key), [] {}));
+    }
+    std::size_t running[4] = {}, waiting[4] = {};
+    for (const auto& [key, ticket] : requests) {
+      if (ticket->has_worker() && waiting[key] > 0) FAIL("a request has overtaken another");
+      ++(ticket->has_worker() ? running : waiting)[key];
+    }
+    const std::size_t total = running[0] + running[1] + running[2] + running[3];
+    REQUIRE(total <= 6);
+    for (std::size_t key = 0; key < 4; ++key)
+      REQUIRE((running[key] == 3 || (running[key] < 3 && (waiting[key] == 0 || total == 6))));
+  }
+}
+
+TEST_CASE("a key with a backlog gets an equal share of worker time, however short its requests") {
+  struct row {
+    std::size_t workers;
+    workload others;
+    double share;
+  };
+  const row rows[] = {
+      {8, {"slow", 7, 28, 2s}, 1},          {2, {"slow", 3, 6, 1s}, 0.5},
+      {64, {"slow", 31, 620, 2s}, 2},       {8, {"slow", 15, 15, 2s}, 0.5},
+      {8, {"slow", new_keys, 15, 2s}, 0.5}, {4, {"busy", 31, 620, 20ms}, 0.125},
+  };
+  for (const row& each : rows) {
+    for (const char* key : {"a", ""}) {
+      for (const auto duration : {5ms, 50ms}) {
+        const simulation result(each.workers, {each.others, {key, 1, 20, duration}});
+        INFO("row " << &each - rows << ", key '" << key << "', " << duration.count() << " ms");
+        CHECK(result.mean_workers > each.share * 0.6);
+        CHECK(result.mean_workers < each.share * 1.4);
+      }
+    }
+  }
+}
+
+TEST_CASE("a key waits briefly for a worker, whatever the other keys do") {
+  const workload quiet{"a", 1, 1, 1ms};
+  struct row {
+    const char* situation;
+    std::size_t workers;
+    std::vector<workload> workloads;
+    double limit;  ///< In seconds.
+  };
+  const row rows[] = {
+      {"beside many busy keys", 4, {{"busy", 30, 600, 20ms}, quiet}, 0.1},
+      {"beside many slow keys", 64, {{"slow", 30, 600, 2s}, quiet}, 1},
+      {"beside streams and empty keys", 8, {{"stream", 7, 7, 1h}, {"", 1, 20, 20ms}, quiet}, 0.1},
+      {"while it has a stream", 8, {{"a", 1, 1, 1h}, {"busy", 30, 600, 20ms}, quiet}, 0.1},
+      {"after its streams", 8, {{"a", 1, 3, 20s}, {"new", new_keys, 64, 10ms}, quiet}, 2},
+      {"after its slow requests", 8, {{"new", new_keys, 256, 10ms}, {"a", 1, 2, 1s}}, 3},
+      {"while other keys' streams end",
+       8,
+       {{"stream", 3, 3, 1min}, {"busy", 8, 80, 20ms}, {"new", new_keys, 50, 1ms}},
+       1},
+  };
+  for (const row& each : rows) {
+    INFO(each.situation);
+    CHECK(simulation(each.workers, each.workloads).longest_wait < each.limit);
+  }
+}
+
+}  // namespace
+}  // namespace lifering::http_detail
