@@ -124,17 +124,16 @@ TEST_CASE("requests are routed on a service ring, at the addresses of that servi
     settings.services = {{"web", at_port(19000 + number)}};
     return settings;
   };
-  service first(offering(1), {.service = "web"}), second(offering(2), {.service = "web"});
+  const http_options routing{.service = "web", .hang_timeout = 1h};  // A stall must move no key.
+  service first(offering(1), routing), second(offering(2), routing);
   cluster other(numbered(3));
   other.start().serve();
-  REQUIRE(eventually([&] { return first.member.ring().size() == 3; }));
+  for (const cluster* each : {&first.member, &second.member})
+    REQUIRE(eventually([&] { return each->ring().size() == 3 && each->ring("web").size() == 2; }));
+  const auto ring = first.member.ring("web");
   for (int i = 0; i < 30; ++i) {
     const std::string key = '/' + std::to_string(i);
-    // On a starved machine, the ring can change between the lookup and the request.
-    CHECK(eventually([&] {
-      const auto ring = first.member.ring("web");
-      return ring.size() == 2 && get(19001, key) == ring.owner(key)->name;
-    }));
+    CHECK(get(19001, key) == ring.owner(key)->name);
   }
 }
 
