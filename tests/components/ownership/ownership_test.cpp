@@ -274,8 +274,10 @@ TEST_CASE(
 
 TEST_CASE(
     "a stuck `release` is reported and fails the leave, and the destructor doesn't wait for it") {
-  // leave(2s) waits only 250 ms for the report of lost keys, so a stall can make it time out.
-  CHECK(eventually([] {
+  // A leave waits for the report of lost keys for an eighth of its timeout, and at most 1 s. A
+  // stall can thus make it time out, so further attempts allow the full second.
+  std::chrono::seconds timeout = 2s;
+  CHECK(eventually([&timeout] {
     world here;
     std::promise<void> unblock;
     const auto has_ended = std::make_shared<std::atomic<bool>>(false);
@@ -286,7 +288,7 @@ TEST_CASE(
     test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
     REQUIRE(a.keys->enter("acme", long_timeout));
     CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
-    const std::error_code error = a.member.leave(2s).error();
+    const std::error_code error = a.member.leave(std::exchange(timeout, 8s)).error();
     CHECK((error == errc::keys_lost || error == errc::timed_out));
     const bool is_stuck = eventually([&] {
       return a.keys->status().active_keys == 0 || here.log.contains("\"acme\" is stuck");

@@ -260,8 +260,11 @@ TEST_CASE(
     "read") {
   service a("a", nullptr);
   service b("b", &a);
+  const std::string stolen_hello = stranger(b).hello;
+  const auto deadline =
+      std::chrono::steady_clock::now() + detail::stream_port::authentication_timeout;
   stranger impostor(a);
-  asio::write(impostor.socket, asio::buffer(framed(stranger(b).hello)));
+  asio::write(impostor.socket, asio::buffer(framed(stolen_hello)));
 
   // A node that read this would close the connection for the malformed frame, or take all 16 MiB.
   const std::string junk =
@@ -271,6 +274,7 @@ TEST_CASE(
   for (int turn = 0; turn < 200; ++turn) {
     std::error_code error;
     taken += impostor.socket.write_some(asio::buffer(junk) + taken, error);
+    if (std::chrono::steady_clock::now() >= deadline) break;  // The node may now close it anyway.
     REQUIRE((!error || error == asio::error::would_block));
     write_key(a.node, std::to_string(turn), "value")
         .or_throw();  // So the node's thread has had a turn.
