@@ -1,6 +1,8 @@
 // Which request gets the next worker, in single steps and under minutes of simulated overload.
 #include "http/rules/worker_queue.hpp"
 
+#include <algorithm>
+#include <list>
 #include <map>
 #include <memory>
 #include <vector>
@@ -15,7 +17,7 @@ using namespace std::chrono_literals;
 
 /// Clients that each send their next request when the previous one has ended.
 struct workload {
-  std::string prefix;  ///< Of its keys. If it is empty, so are they.
+  std::string prefix;  ///< The prefix of its keys. An empty prefix means the empty key.
   int keys;            ///< The clients are spread evenly over them.
   int clients;
   base::duration duration;  ///< The mean time for which a request occupies a worker.
@@ -47,7 +49,7 @@ class simulation {
  private:
   static constexpr base::time_point end{2min};
 
-  /// Before this time, the queue has not yet seen a request of each key end.
+  /// Waits that end before this time are ignored, as a warm-up.
   static constexpr base::time_point settled{20s};
 
   struct request {
@@ -137,7 +139,7 @@ TEST_CASE("with random arrivals and departures, a request waits only if a limit 
     }
     std::size_t running[4] = {}, waiting[4] = {};
     for (const auto& [key, ticket] : requests) {
-      if (ticket->has_worker() && waiting[key] > 0) FAIL("a request has overtaken another");
+      if (ticket->has_worker() && waiting[key] > 0) FAIL("a key's requests started out of order");
       ++(ticket->has_worker() ? running : waiting)[key];
     }
     const std::size_t total = running[0] + running[1] + running[2] + running[3];
@@ -145,6 +147,29 @@ TEST_CASE("with random arrivals and departures, a request waits only if a limit 
     for (std::size_t key = 0; key < 4; ++key)
       REQUIRE((running[key] == 3 || (running[key] < 3 && (waiting[key] == 0 || total == 6))));
   }
+}
+
+TEST_CASE("a key earns no credit while it has only a stream") {
+  base::time_point now{};
+  worker_queue queue(4, [&] { return now; });
+  const worker_queue::ticket first(queue, "a", [] {}), second(queue, "b", [] {});
+  const worker_queue::ticket third(queue, "c", [] {});
+  for (int i = 0; i < 100; ++i) {
+    const worker_queue::ticket request(queue, "b", [] {});
+    now += 10ms;
+  }
+
+  std::string started;
+  std::list<worker_queue::ticket> requests;
+  for (const char* key : {"a", "b"})
+    for (int i = 0; i < 20; ++i)
+      requests.emplace_back(queue, key, [&started, key] { started += key; });
+  while (started.size() < 20) {
+    now += 10ms;
+    requests.erase(std::ranges::find_if(requests, &worker_queue::ticket::has_worker));
+  }
+  INFO(started);
+  CHECK(std::ranges::count(started, 'b') >= 8);
 }
 
 TEST_CASE("a key with a backlog gets an equal share of worker time, however short its requests") {

@@ -22,11 +22,12 @@ namespace lifering::http_detail {
 /// to the waiting key that has used the least worker time. If the keys took turns instead, a key
 /// with many fast requests would starve behind keys with slow ones.
 ///
-/// This is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). As in Kubernetes' API
-/// Priority and Fairness, a request is charged an estimate when it starts, which is corrected when
-/// it ends. Otherwise one key would get every free worker until its first request had ended.
+/// This is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). A request's cost is not
+/// known when it starts, so it is charged the cost of its key's last request that has ended. A new
+/// key's first requests are therefore free.
 ///
-/// Each operation takes O(log n) time for n keys that have requests.
+/// Each operation takes O(log n) time for n keys that have requests. Only the constructor of a
+/// ticket allocates memory, and it does so before it changes the order of the requests.
 class worker_queue {
  public:
   class ticket;
@@ -35,12 +36,12 @@ class worker_queue {
   /// Thousands of workers would overflow a count of nanoseconds within weeks.
   using worker_time = std::chrono::duration<double>;
 
-  /// A stream would otherwise be charged for hours.
+  /// The most that one request is charged. A stream would otherwise be charged for hours.
   static constexpr worker_time max_cost{5};
 
-  /// Once requests that overtook others have cost this much, the key that has waited longest goes
-  /// next. After one slow request, a key would otherwise wait until each of hundreds of keys had
-  /// used as much, and its requests would time out.
+  /// A request *overtakes* if it starts before the key that has waited longest. Once such requests
+  /// have cost this much, that key goes next. Otherwise one slow request would block its key until
+  /// hundreds of other keys had used as much time.
   static constexpr worker_time max_overtaking{1};
 
   struct key_state;
@@ -59,8 +60,12 @@ class worker_queue {
     std::size_t running = 0;
     std::list<ticket*> waiting{};
     worker_time usage{};      ///< Only its distance from `virtual_time_` matters.
-    worker_time last_cost{};  ///< The estimate for its next request.
+    worker_time last_cost{};  ///< What its next request is charged.
     std::optional<ready_position> ready{};
+
+    // It keeps its nodes of `by_usage_` and `by_wait_` while it is not ready.
+    usage_order::node_type usage_node = usage_order{{usage, this}}.extract(usage);
+    waiting_order wait_node{this};
 
     bool is_idle() const noexcept { return running == 0 && waiting.empty(); }
   };
@@ -74,7 +79,7 @@ class worker_queue {
         : queue_(queue), key_(queue.keys_.try_emplace(key).first), on_start_(std::move(on_start)) {
       key_state& state = key_->second;
       state.limit = key.empty() ? queue.workers_ : std::max<std::size_t>(queue.workers_ / 2, 1);
-      // A key saves up no credit while it waits for nothing.
+      // A key earns no credit while it has no waiting requests.
       if (state.waiting.empty()) state.usage = std::max(state.usage, queue.virtual_time_);
       position_ = state.waiting.insert(state.waiting.end(), this);
       queue_.on_change(state);
@@ -104,7 +109,6 @@ class worker_queue {
     const std::function<void()> on_start_;
     std::optional<std::list<ticket*>::iterator> position_;
     base::time_point started_at_{};
-    worker_time estimate_{};
     bool has_overtaken_ = false;
   };
 
@@ -120,9 +124,9 @@ class worker_queue {
       if (overtaking_ < max_overtaking) {
         start_request(*by_usage_.begin()->second);
       } else {
-        // Its excess is forgiven, or it would have to wait like this for each further request.
+        // Forgive its usage above `virtual_time_`, or each of its next requests would wait as long.
         key_state& longest_waiting = *by_wait_.front();
-        set_usage(longest_waiting, std::min(longest_waiting.usage, virtual_time_));
+        longest_waiting.usage = std::min(longest_waiting.usage, virtual_time_);
         start_request(longest_waiting);
       }
     }
@@ -132,7 +136,6 @@ class worker_queue {
     ticket& first = *key.waiting.front();
     first.position_.reset();
     first.started_at_ = clock_();
-    first.estimate_ = key.last_cost;
     first.has_overtaken_ = &key != by_wait_.front();
     key.waiting.pop_front();
     ++key.running;
@@ -140,7 +143,7 @@ class worker_queue {
 
     virtual_time_ = std::max(virtual_time_, key.usage);
     remove_from_ready(key);
-    set_usage(key, key.usage + first.estimate_);
+    key.usage += key.last_cost;
     update_readiness(key);
     first.on_start_();
   }
@@ -148,34 +151,29 @@ class worker_queue {
   void end_request(key_state& key, const ticket& ended) {
     --key.running;
     --running_;
-    const worker_time cost = std::min<worker_time>(clock_() - ended.started_at_, max_cost);
-    key.last_cost = cost;
-    set_usage(key, key.usage + cost - ended.estimate_);
-    if (ended.has_overtaken_ && !by_wait_.empty()) overtaking_ += cost;
+    key.last_cost = std::min<worker_time>(clock_() - ended.started_at_, max_cost);
+    if (ended.has_overtaken_) overtaking_ += key.last_cost;
     // An idle key is forgotten, so future keys are charged in its place. Otherwise a steady supply
     // of new keys would overtake every key that has used anything.
-    if (key.is_idle()) virtual_time_ += cost / static_cast<double>(keys_.size());
-  }
-
-  void set_usage(key_state& key, worker_time usage) {
-    key.usage = usage;
-    if (!key.ready) return;
-    auto node = by_usage_.extract(key.ready->by_usage);
-    node.key() = usage;
-    key.ready->by_usage = by_usage_.insert(std::move(node));
+    if (key.is_idle()) virtual_time_ += key.last_cost / static_cast<double>(keys_.size());
   }
 
   void update_readiness(key_state& key) {
     const bool is_ready = !key.waiting.empty() && key.running < key.limit;
-    if (is_ready && !key.ready)
-      key.ready = {by_usage_.emplace(key.usage, &key), by_wait_.insert(by_wait_.end(), &key)};
+    if (is_ready && !key.ready) add_to_ready(key);
     if (!is_ready && key.ready) remove_from_ready(key);
+  }
+
+  void add_to_ready(key_state& key) {
+    key.usage_node.key() = key.usage;
+    key.ready = {by_usage_.insert(std::move(key.usage_node)), key.wait_node.begin()};
+    by_wait_.splice(by_wait_.end(), key.wait_node);
   }
 
   void remove_from_ready(key_state& key) {
     if (&key == by_wait_.front()) overtaking_ = {};
-    by_usage_.erase(key.ready->by_usage);
-    by_wait_.erase(key.ready->by_wait);
+    key.usage_node = by_usage_.extract(key.ready->by_usage);
+    key.wait_node.splice(key.wait_node.end(), by_wait_, key.ready->by_wait);
     key.ready.reset();
   }
 
@@ -186,7 +184,7 @@ class worker_queue {
   usage_order by_usage_;        ///< The ready keys. Those with equal usage take turns.
   waiting_order by_wait_;       ///< The same keys, by how long they have waited for a worker.
   worker_time virtual_time_{};  ///< The usage with which a new key begins.
-  worker_time overtaking_{};    ///< It begins anew with each first key of `by_wait_`.
+  worker_time overtaking_{};    ///< The cost of overtaking since the front of `by_wait_` changed.
 };
 
 }  // namespace lifering::http_detail
