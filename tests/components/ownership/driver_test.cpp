@@ -160,8 +160,10 @@ TEST_CASE(
 }
 
 TEST_CASE("`release` is not called if the lease expires while `stop` is running") {
-  // leave(2s) waits only 250 ms for the report of lost keys, so a stall can make it time out.
-  CHECK(eventually([] {
+  // A leave waits for the report of lost keys for an eighth of its timeout, and at most 1 s. A
+  // stall can thus make it time out, so further attempts allow the full second.
+  std::chrono::seconds timeout = 2s;
+  CHECK(eventually([&timeout] {
     world here;
     auto handlers = here.handlers_of("a");
     handlers.stop = [&](const tenure& held) {
@@ -170,7 +172,7 @@ TEST_CASE("`release` is not called if the lease expires while `stop` is running"
     };
     test_member a(here, "a", handlers);
     REQUIRE(a.keys->enter("key", long_timeout));
-    const std::error_code error = a.member.leave(2s).error();
+    const std::error_code error = a.member.leave(std::exchange(timeout, 8s)).error();
     CHECK((error == errc::keys_lost || error == errc::timed_out));
     CHECK(!here.journal.contains("a release"));
     here.store->start();
