@@ -45,9 +45,9 @@
 //     of a body beyond `max_buffered_body` is found later, and looks to the handler like a client
 //     that disconnects.
 //   - A client can't pose as a member, unless it can read the member list or the members' traffic.
-//   - Requests and unreachable owners are reported with monitor::report_call(). A request that the
-//     router rejects as invalid before it routes it is not reported. `lifering status` also shows a
-//     hung server.
+//   - Requests and unreachable owners are reported with monitor::report_call(). A request that is
+//     rejected before routing, because it is invalid or arrives too slowly, is not reported.
+//     `lifering status` also shows a hung server.
 //
 // Limits:
 //   - Every request reaches your server from a loopback address, so grant no privilege to that
@@ -66,8 +66,8 @@
 //     and upgrades only to WebSocket. The head of a response has the limits of a request's head.
 //   - One member serves all requests of a key, so a tenant's throughput is limited by that member.
 //     The balancer's `max_width` doesn't apply.
-//   - The router learns of failed members through cluster::on_event(). While a listener of yours
-//     blocks, a read that was sent to a frozen owner is not sent again, and can time out.
+//   - The router learns of failed members through cluster::on_event(). While one of your listeners
+//     blocks, a read that was sent to an unresponsive owner is not sent again, and can time out.
 //   - Two members can briefly serve the same key; see <lifering/state_map.hpp>.
 #pragma once
 
@@ -126,9 +126,9 @@ struct LIFERING_API http_options {
   /// `options::control` instead.
   ///
   /// The waiting keys get roughly equal shares of the workers' time, and the empty key counts as
-  /// one key. Under lasting overload, the keys that ask for the most therefore time out first. A
-  /// key with slow requests can get more than its share, because the router never interrupts a
-  /// request, and regularly serves the key that has waited longest.
+  /// one key. Under sustained overload, the keys that demand the most worker time therefore time
+  /// out first. A key with slow requests can get more than its share, because the router never
+  /// interrupts a request, and regularly serves the key that has waited longest.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of
@@ -144,8 +144,8 @@ struct LIFERING_API http_options {
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
   ///   - after a delay, if the response had begun and your server writes more of it. The router
-  ///     resets the connection, which the handler notices at its next write. The router assumes
-  ///     that this write follows after the same pause as the last one, at most `response_timeout`.
+  ///     resets the connection, which the handler notices at its next write. The delay equals
+  ///     the server's last pause between writes, up to `response_timeout`.
   ///   - after twice `response_timeout`, if your server ignores the end of an aborted upload.
   std::size_t workers = 0;
 
@@ -186,8 +186,8 @@ struct LIFERING_API http_options {
   /// handler reads more slowly than its client sends.
   ///
   /// One key normally can't make a server hang, because it gets only half of the workers. It can if
-  /// there is one worker, if streams and transfers occupy the other half, or if its handlers block
-  /// more than its share; see `workers`.
+  /// it is the empty key, if there is one worker, if streams and transfers occupy the other half,
+  /// or if its handlers block more than its share; see `workers`.
   ///
   /// The server counts as hung until it responds again. When the member drains, running writes
   /// continue, and the streams of its keys are cut off. A read with a key is sent once more, to the
