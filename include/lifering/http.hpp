@@ -127,8 +127,8 @@ struct LIFERING_API http_options {
   ///
   /// The waiting keys get roughly equal shares of the workers' time, and the empty key counts as
   /// one key. Under sustained overload, the keys that demand the most worker time therefore time
-  /// out first. A key with slow requests can get more than its share, because the router never
-  /// interrupts a request, and regularly serves the key that has waited longest.
+  /// out first. A key with slow requests can get more than its share, because up to half of the
+  /// time goes to whichever key has waited longest.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of

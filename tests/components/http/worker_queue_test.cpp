@@ -21,6 +21,7 @@ struct workload {
   int keys;            ///< The clients are spread evenly over them.
   int clients;
   base::duration duration;  ///< The mean time for which a request occupies a worker.
+  base::duration slow_duration = duration;  ///< It replaces `duration` for a tenth of the requests.
 };
 
 /// As `workload::keys`, it gives each request a key of its own.
@@ -70,7 +71,8 @@ class simulation {
 
   void run(std::list<request>::iterator started) {
     const workload& load = started->load;
-    const base::duration duration = load.duration * static_cast<int>(50 + random_.below(101)) / 100;
+    const base::duration mean = random_.below(10) == 0 ? load.slow_duration : load.duration;
+    const base::duration duration = mean * static_cast<int>(50 + random_.below(101)) / 100;
     record_wait(*started);
     if (&load == &workloads_.back()) mean_workers += seconds(duration) / seconds(2min);
     events_.emplace(now_ + duration, [this, started, &load, client = started->client] {
@@ -172,6 +174,49 @@ TEST_CASE("a key earns no credit while it has only a stream") {
   CHECK(std::ranges::count(started, 'b') >= 8);
 }
 
+TEST_CASE("a key that waits at its limit earns only a few seconds of credit") {
+  base::time_point now{};
+  worker_queue queue(2, [&] { return now; });
+  std::string started;
+  std::list<worker_queue::ticket> requests;
+  const auto send_backlog = [&](const char* key) {
+    for (int i = 0; i < 100; ++i)
+      requests.emplace_back(queue, key, [&started, key] { started += key; });
+  };
+  send_backlog("a");
+  for (int i = 0; i < 100; ++i) {
+    const worker_queue::ticket request(queue, "b", [] {});
+    now += 1s;
+  }
+
+  const worker_queue::ticket stream(queue, "c", [] {});
+  send_backlog("b");
+  while (started.size() < 100) {
+    now += 1s;
+    requests.erase(std::ranges::find_if(requests, &worker_queue::ticket::has_worker));
+  }
+  INFO(started);
+  CHECK(std::ranges::count(started, 'b') >= 45);
+}
+
+TEST_CASE("a key regains its share soon after its requests have become fast") {
+  base::time_point now{};
+  worker_queue queue(1, [&] { return now; });
+  std::string started;
+  std::list<worker_queue::ticket> requests;
+  for (int i = 0; i < 1000; ++i)
+    for (const char* key : {"a", "b", "c", "d"})
+      requests.emplace_back(queue, key, [&started, key] { started += key; });
+  for (const base::duration duration_of_a : {5000ms, 100ms}) {
+    started = started.back();
+    while (started.size() < 1000) {
+      now += started.back() == 'a' ? duration_of_a : 100ms;
+      requests.erase(std::ranges::find_if(requests, &worker_queue::ticket::has_worker));
+    }
+  }
+  CHECK(std::ranges::count(started, 'a') >= 200);
+}
+
 TEST_CASE("a key with a backlog gets an equal share of worker time, however short its requests") {
   struct row {
     std::size_t workers;
@@ -179,9 +224,13 @@ TEST_CASE("a key with a backlog gets an equal share of worker time, however shor
     double share;
   };
   const row rows[] = {
-      {8, {"slow", 7, 28, 2s}, 1},          {2, {"slow", 3, 6, 1s}, 0.5},
-      {64, {"slow", 31, 620, 2s}, 2},       {8, {"slow", 15, 15, 2s}, 0.5},
-      {8, {"slow", new_keys, 15, 2s}, 0.5}, {4, {"busy", 31, 620, 20ms}, 0.125},
+      {8, {"slow", 7, 28, 2s}, 1},
+      {2, {"slow", 3, 6, 1s}, 0.5},
+      {64, {"slow", 31, 620, 2s}, 2},
+      {8, {"slow", 15, 15, 2s}, 0.5},
+      {8, {"slow", new_keys, 15, 2s}, 0.5},
+      {4, {"busy", 31, 620, 50ms}, 0.125},
+      {16, {"mixed", 19, 76, 50ms, 2s}, 0.8},
   };
   for (const row& each : rows) {
     for (const char* key : {"a", ""}) {

@@ -18,13 +18,16 @@
 
 namespace lifering::http_detail {
 
-/// A key gets at most half of the workers, and its requests get them in order. A free worker goes
-/// to the waiting key that has used the least worker time. If the keys took turns instead, a key
-/// with many fast requests would starve behind keys with slow ones.
+/// A key gets at most half of the workers, and its requests get them in order. Two rules choose
+/// among the waiting keys. Where they disagree, each rule gets half of the worker time.
 ///
-/// This is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). A request's cost is not
-/// known when it starts, so it is charged the cost of its key's last request that has ended. A new
-/// key's first requests are therefore free.
+///   - By usage: the key that has used the least worker time goes next. Without this rule, a key
+///     with many fast requests would starve behind keys with slow ones.
+///   - By wait: the key that has waited longest goes next. Without this rule, one slow request
+///     would block its key until hundreds of other keys had used as much time.
+///
+/// The first rule is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). A request's cost
+/// is not known when it starts, so its key is charged the cost of its last request that has ended.
 ///
 /// Each operation takes O(log n) time for n keys that have requests. Only the constructor of a
 /// ticket allocates memory, and it does so before it changes the order of the requests.
@@ -36,13 +39,12 @@ class worker_queue {
   /// Thousands of workers would overflow a count of nanoseconds within weeks.
   using worker_time = std::chrono::duration<double>;
 
-  /// The most that one request is charged. A stream would otherwise be charged for hours.
+  /// The limit for a request's cost, and for a key's debt or credit relative to `virtual_time_`.
+  /// A stream would otherwise affect the order for hours.
   static constexpr worker_time max_cost{5};
 
-  /// A request *overtakes* if it starts before the key that has waited longest. Once such requests
-  /// have cost this much, that key goes next. Otherwise one slow request would block its key until
-  /// hundreds of other keys had used as much time.
-  static constexpr worker_time max_overtaking{1};
+  /// The rule that has chosen a request.
+  enum class rule { by_usage, by_wait, both };
 
   struct key_state;
   using key_map = std::map<std::string, key_state>;
@@ -109,7 +111,7 @@ class worker_queue {
     const std::function<void()> on_start_;
     std::optional<std::list<ticket*>::iterator> position_;
     base::time_point started_at_{};
-    bool has_overtaken_ = false;
+    rule chosen_by_{};
   };
 
   worker_queue(std::size_t workers, std::function<base::time_point()> clock)
@@ -120,30 +122,37 @@ class worker_queue {
  private:
   void on_change(key_state& changed) {
     update_readiness(changed);
-    while (free_workers() > 0 && !by_wait_.empty()) {
-      if (overtaking_ < max_overtaking) {
-        start_request(*by_usage_.begin()->second);
-      } else {
-        // Forgive its usage above `virtual_time_`, or each of its next requests would wait as long.
-        key_state& longest_waiting = *by_wait_.front();
-        longest_waiting.usage = std::min(longest_waiting.usage, virtual_time_);
-        start_request(longest_waiting);
-      }
+    while (free_workers() > 0 && !by_wait_.empty())
+      start_next_request();
+  }
+
+  void start_next_request() {
+    key_state& least_used = *by_usage_.begin()->second;
+    key_state& longest_waiting = *by_wait_.front();
+    virtual_time_ = std::max(virtual_time_, least_used.usage);
+    if (&least_used == &longest_waiting) {
+      start_request(least_used, rule::both);
+    } else if (balance_ <= worker_time::zero()) {
+      start_request(least_used, rule::by_usage);
+    } else {
+      // This rule pays in advance, or it would fill all workers before its first request ends.
+      balance_ -= max_cost;
+      start_request(longest_waiting, rule::by_wait);
     }
   }
 
-  void start_request(key_state& key) {
+  void start_request(key_state& key, rule chosen_by) {
     ticket& first = *key.waiting.front();
+    key.waiting.pop_front();
     first.position_.reset();
     first.started_at_ = clock_();
-    first.has_overtaken_ = &key != by_wait_.front();
-    key.waiting.pop_front();
+    first.chosen_by_ = chosen_by;
     ++key.running;
     ++running_;
 
-    virtual_time_ = std::max(virtual_time_, key.usage);
     remove_from_ready(key);
-    key.usage += key.last_cost;
+    key.usage =
+        std::clamp(key.usage + key.last_cost, virtual_time_ - max_cost, virtual_time_ + max_cost);
     update_readiness(key);
     first.on_start_();
   }
@@ -152,7 +161,8 @@ class worker_queue {
     --key.running;
     --running_;
     key.last_cost = std::min<worker_time>(clock_() - ended.started_at_, max_cost);
-    if (ended.has_overtaken_) overtaking_ += key.last_cost;
+    if (ended.chosen_by_ == rule::by_usage) balance_ += key.last_cost;
+    if (ended.chosen_by_ == rule::by_wait) balance_ += max_cost - key.last_cost;
     // An idle key is forgotten, so future keys are charged in its place. Otherwise a steady supply
     // of new keys would overtake every key that has used anything.
     if (key.is_idle()) virtual_time_ += key.last_cost / static_cast<double>(keys_.size());
@@ -171,7 +181,6 @@ class worker_queue {
   }
 
   void remove_from_ready(key_state& key) {
-    if (&key == by_wait_.front()) overtaking_ = {};
     key.usage_node = by_usage_.extract(key.ready->by_usage);
     key.wait_node.splice(key.wait_node.end(), by_wait_, key.ready->by_wait);
     key.ready.reset();
@@ -184,7 +193,7 @@ class worker_queue {
   usage_order by_usage_;        ///< The ready keys. Those with equal usage take turns.
   waiting_order by_wait_;       ///< The same keys, by how long they have waited for a worker.
   worker_time virtual_time_{};  ///< The usage with which a new key begins.
-  worker_time overtaking_{};    ///< The cost of overtaking since the front of `by_wait_` changed.
+  worker_time balance_{};       ///< What the rule by usage has spent beyond the rule by wait.
 };
 
 }  // namespace lifering::http_detail
