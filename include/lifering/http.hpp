@@ -125,10 +125,10 @@ struct LIFERING_API http_options {
   /// readiness check would wait too, so have your load balancer check GET /ready at
   /// `options::control` instead.
   ///
-  /// The waiting keys get roughly equal shares of the workers' time, and the empty key counts as
-  /// one key. Under sustained overload, the keys that demand the most worker time therefore time
-  /// out first. A key with slow requests can get more than its share, because up to half of the
-  /// time goes to whichever key has waited longest.
+  /// The router aims to give each waiting key an equal share of the workers' time, and the empty
+  /// key counts as one key. Under sustained overload, a key whose requests exceed that share builds
+  /// a backlog, and they time out. The shares are approximate. Keys with slow requests can get
+  /// several times as much as the others, especially if those requests take longer than 5 s.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of

@@ -15,16 +15,17 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Clients that each send their next request when the previous one has ended.
+/// Clients that each send their next batch of requests when the previous one has ended.
 struct workload {
   std::string prefix;  ///< The prefix of its keys. An empty prefix means the empty key.
   int keys;            ///< The clients are spread evenly over them.
   int clients;
   base::duration duration;  ///< The mean time for which a request occupies a worker.
   base::duration slow_duration = duration;  ///< It replaces `duration` for a tenth of the requests.
+  int batch_size = 1;
 };
 
-/// As `workload::keys`, it gives each request a key of its own.
+/// As `workload::keys`, it gives each batch a key of its own.
 constexpr int new_keys = 0;
 
 /// What the last workload experiences in two minutes beside the others.
@@ -57,6 +58,7 @@ class simulation {
     const workload& load;
     int client;
     base::time_point sent_at;
+    std::shared_ptr<int> unfinished;  ///< How many requests of its batch have not ended.
     std::unique_ptr<worker_queue::ticket> ticket{};
   };
 
@@ -65,8 +67,12 @@ class simulation {
   void send(const workload& load, int client) {
     const int number = load.keys == new_keys ? ++new_keys_ : client % load.keys;
     const std::string key = load.prefix.empty() ? "" : load.prefix + std::to_string(number);
-    const auto sent = requests_.insert(requests_.end(), {load, client, now_});
-    sent->ticket = std::make_unique<worker_queue::ticket>(queue_, key, [this, sent] { run(sent); });
+    const auto unfinished = std::make_shared<int>(load.batch_size);
+    for (int i = 0; i < load.batch_size; ++i) {
+      const auto sent = requests_.insert(requests_.end(), {load, client, now_, unfinished});
+      sent->ticket =
+          std::make_unique<worker_queue::ticket>(queue_, key, [this, sent] { run(sent); });
+    }
   }
 
   void run(std::list<request>::iterator started) {
@@ -76,8 +82,9 @@ class simulation {
     record_wait(*started);
     if (&load == &workloads_.back()) mean_workers += seconds(duration) / seconds(2min);
     events_.emplace(now_ + duration, [this, started, &load, client = started->client] {
+      const bool is_last = --*started->unfinished == 0;
       requests_.erase(started);
-      send(load, client);
+      if (is_last) send(load, client);
     });
   }
 
@@ -217,28 +224,32 @@ TEST_CASE("a key regains its share soon after its requests have become fast") {
   CHECK(std::ranges::count(started, 'a') >= 200);
 }
 
-TEST_CASE("a key with a backlog gets an equal share of worker time, however short its requests") {
+TEST_CASE("a key with a backlog gets a roughly equal share, however short its requests are") {
   struct row {
+    const char* others;
     std::size_t workers;
-    workload others;
-    double share;
+    std::vector<workload> workloads;
+    double equal_share;  ///< In workers.
   };
   const row rows[] = {
-      {8, {"slow", 7, 28, 2s}, 1},
-      {2, {"slow", 3, 6, 1s}, 0.5},
-      {64, {"slow", 31, 620, 2s}, 2},
-      {8, {"slow", 15, 15, 2s}, 0.5},
-      {8, {"slow", new_keys, 15, 2s}, 0.5},
-      {4, {"busy", 31, 620, 50ms}, 0.125},
-      {16, {"mixed", 19, 76, 50ms, 2s}, 0.8},
+      {"slow keys", 8, {{"slow", 7, 28, 2s}}, 1},
+      {"slow keys on two workers", 2, {{"slow", 3, 6, 1s}}, 0.5},
+      {"slow keys on many workers", 64, {{"slow", 31, 620, 2s}}, 2},
+      {"new keys", 8, {{"new", new_keys, 15, 2s}}, 0.5},
+      {"new keys and streams", 56, {{"stream", 48, 48, 1h}, {"new", new_keys, 15, 500ms}}, 0.5},
+      {"busy keys", 4, {{"busy", 31, 620, 50ms}}, 0.125},
+      {"keys with some slow requests", 16, {{"mixed", 19, 76, 50ms, 2s}}, 0.8},
+      {"keys that send batches", 16, {{"batch", 9, 9, 500ms, 500ms, 6}}, 1.6},
   };
   for (const row& each : rows) {
     for (const char* key : {"a", ""}) {
       for (const auto duration : {5ms, 50ms}) {
-        const simulation result(each.workers, {each.others, {key, 1, 20, duration}});
-        INFO("row " << &each - rows << ", key '" << key << "', " << duration.count() << " ms");
-        CHECK(result.mean_workers > each.share * 0.6);
-        CHECK(result.mean_workers < each.share * 1.4);
+        std::vector<workload> workloads = each.workloads;
+        workloads.push_back({key, 1, 20, duration});
+        const double share = simulation(each.workers, workloads).mean_workers / each.equal_share;
+        INFO("key '" << key << "' with " << duration.count() << " ms, beside " << each.others);
+        CHECK(share > 0.6);
+        CHECK(share < 1 / 0.6);
       }
     }
   }

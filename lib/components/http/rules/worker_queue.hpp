@@ -19,12 +19,13 @@
 namespace lifering::http_detail {
 
 /// A key gets at most half of the workers, and its requests get them in order. Two rules choose
-/// among the waiting keys. Where they disagree, each rule gets half of the worker time.
+/// among the waiting keys. Where they disagree, each rule gets half of the worker time, of which a
+/// request counts for at most `max_cost`.
 ///
-///   - By usage: the key that has used the least worker time goes next. Without this rule, a key
-///     with many fast requests would starve behind keys with slow ones.
-///   - By wait: the key that has waited longest goes next. Without this rule, one slow request
-///     would block its key until hundreds of other keys had used as much time.
+///   - By usage: the key that has recently used the least worker time goes next. Without this rule,
+///     a key with many fast requests would starve behind keys with slow ones.
+///   - By wait: the keys take turns. Without this rule, one slow request would block its key until
+///     hundreds of other keys had used as much time.
 ///
 /// The first rule is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). A request's cost
 /// is not known when it starts, so its key is charged the cost of its last request that has ended.
@@ -63,6 +64,7 @@ class worker_queue {
     std::list<ticket*> waiting{};
     worker_time usage{};      ///< Only its distance from `virtual_time_` matters.
     worker_time last_cost{};  ///< What its next request is charged.
+    worker_time unpaid{};     ///< The cost of its ended requests, minus all its charges.
     std::optional<ready_position> ready{};
 
     // It keeps its nodes of `by_usage_` and `by_wait_` while it is not ready.
@@ -153,6 +155,7 @@ class worker_queue {
     remove_from_ready(key);
     key.usage =
         std::clamp(key.usage + key.last_cost, virtual_time_ - max_cost, virtual_time_ + max_cost);
+    key.unpaid -= key.last_cost;
     update_readiness(key);
     first.on_start_();
   }
@@ -163,9 +166,16 @@ class worker_queue {
     key.last_cost = std::min<worker_time>(clock_() - ended.started_at_, max_cost);
     if (ended.chosen_by_ == rule::by_usage) balance_ += key.last_cost;
     if (ended.chosen_by_ == rule::by_wait) balance_ += max_cost - key.last_cost;
-    // An idle key is forgotten, so future keys are charged in its place. Otherwise a steady supply
-    // of new keys would overtake every key that has used anything.
-    if (key.is_idle()) virtual_time_ += key.last_cost / static_cast<double>(keys_.size());
+    key.unpaid += key.last_cost;
+    if (key.is_idle()) advance_virtual_time(key);
+  }
+
+  /// An idle key's usage is forgotten, and it returns as a new key. If `virtual_time_` stood still,
+  /// a steady supply of new keys would starve every key that stays. So it advances as if the
+  /// waiting keys had shared the time for which this key has not paid.
+  void advance_virtual_time(const key_state& idle) {
+    const auto sharing_keys = static_cast<double>(by_wait_.size() + 1);
+    virtual_time_ += std::max(idle.unpaid, idle.last_cost) / sharing_keys;
   }
 
   void update_readiness(key_state& key) {
@@ -191,7 +201,7 @@ class worker_queue {
   std::size_t running_ = 0;
   key_map keys_;                ///< The keys that have requests.
   usage_order by_usage_;        ///< The ready keys. Those with equal usage take turns.
-  waiting_order by_wait_;       ///< The same keys, by how long they have waited for a worker.
+  waiting_order by_wait_;       ///< The same keys, by how long they have waited for their turn.
   worker_time virtual_time_{};  ///< The usage with which a new key begins.
   worker_time balance_{};       ///< What the rule by usage has spent beyond the rule by wait.
 };
