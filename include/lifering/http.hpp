@@ -126,9 +126,10 @@ struct LIFERING_API http_options {
   /// `options::control` instead.
   ///
   /// The router aims to give each waiting key an equal share of the workers' time, and the empty
-  /// key counts as one key. Under sustained overload, a key whose requests exceed that share builds
-  /// a backlog, and they time out. The shares are approximate. Keys with slow requests can get
-  /// several times as much as the others, especially if those requests take longer than 5 s.
+  /// key counts as one key. The shares are rough: a key with slow requests, or one that sends
+  /// batches and awaits each, can get far more, up to its half of the workers. Under sustained
+  /// overload, even a key that needs less than an equal share can therefore time out. So can a
+  /// key's fast requests after one of its slow ones.
   ///
   /// Any free worker must be able to take any request. Some servers instead tie several connections
   /// to each thread, as libmicrohttpd's thread pool does, so that a slow handler blocks requests of
@@ -140,7 +141,8 @@ struct LIFERING_API http_options {
   /// it writes, or has been silent for twice `response_timeout`. With `event_loop` it always sees
   /// it promptly, so prefer that for long polls and for many streams.
   ///
-  /// The router sees only the connection, and not your handler. It frees such a worker:
+  /// The router sees only the connection, and not your handler. It frees the worker of a
+  /// disconnected client:
   ///   - when your server closes the connection. Most event loops do so as soon as they see the
   ///     disconnect. A handler that continues then exceeds its key's share, so time out its waits.
   ///   - after a delay, if the response had begun and your server writes more of it. The router

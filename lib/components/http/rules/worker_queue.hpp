@@ -18,17 +18,19 @@
 
 namespace lifering::http_detail {
 
-/// A key gets at most half of the workers, and its requests get them in order. Two rules choose
-/// among the waiting keys. Where they disagree, each rule gets half of the worker time, of which a
-/// request counts for at most `max_cost`.
+/// A key gets at most half of the workers, but at least one, and its requests get them in order.
+/// The empty key has no limit. Two rules choose among the waiting keys. Where they disagree, both
+/// rules get the same total cost. A request's *cost* is the time for which it holds a worker, up to
+/// `max_cost`.
 ///
 ///   - By usage: the key that has recently used the least worker time goes next. Without this rule,
 ///     a key with many fast requests would starve behind keys with slow ones.
-///   - By wait: the keys take turns. Without this rule, one slow request would block its key until
-///     hundreds of other keys had used as much time.
+///   - By wait: the keys take turns, so a key that has used much time still gets one request per
+///     round. Without this rule, it would wait until hundreds of other keys had used as much.
 ///
 /// The first rule is start-time fair queuing (Goyal, Vin and Cheng, SIGCOMM 1996). A request's cost
 /// is not known when it starts, so its key is charged the cost of its last request that has ended.
+/// A new or returning key is charged nothing until one has ended.
 ///
 /// Each operation takes O(log n) time for n keys that have requests. Only the constructor of a
 /// ticket allocates memory, and it does so before it changes the order of the requests.
@@ -171,8 +173,8 @@ class worker_queue {
   }
 
   /// An idle key's usage is forgotten, and it returns as a new key. If `virtual_time_` stood still,
-  /// a steady supply of new keys would starve every key that stays. So it advances as if the
-  /// waiting keys had shared the time for which this key has not paid.
+  /// a steady supply of new keys would starve every key that stays. So it advances by the key's
+  /// unpaid cost, but at least by that of its last request, divided among it and the ready keys.
   void advance_virtual_time(const key_state& idle) {
     const auto sharing_keys = static_cast<double>(by_wait_.size() + 1);
     virtual_time_ += std::max(idle.unpaid, idle.last_cost) / sharing_keys;
@@ -203,7 +205,10 @@ class worker_queue {
   usage_order by_usage_;        ///< The ready keys. Those with equal usage take turns.
   waiting_order by_wait_;       ///< The same keys, by how long they have waited for their turn.
   worker_time virtual_time_{};  ///< The usage with which a new key begins.
-  worker_time balance_{};       ///< What the rule by usage has spent beyond the rule by wait.
+
+  /// What the rule by usage has spent beyond the rule by wait. A running request counts as
+  /// `max_cost` if it was chosen by wait, and as zero otherwise.
+  worker_time balance_{};
 };
 
 }  // namespace lifering::http_detail
