@@ -2,9 +2,12 @@
 
 add_subdirectory(basics)
 
-# The service of tutorial.md, which has a separate test. Readers of the tutorial build it with services/greeter/CMakeLists.txt.
+# The services of the top-level README.md and of tutorial.md, whose readers use services/greeter/CMakeLists.txt.
 if(LIFERING_HTTP AND LIFERING_CONTROL AND lifering_httplib_FOUND)
-  lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::http lifering::control PkgConfig::lifering_httplib)
+  set(links lifering::http lifering::control PkgConfig::lifering_httplib)
+  lifering_program(route_http SOURCES services/route_http.cpp LINKS ${links})
+  lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS ${links})
+  target_include_directories(greeter PRIVATE services)
 endif()
 
 if(NOT LIFERING_BUILD_SERVICES)
@@ -15,7 +18,6 @@ endif()
 if(NOT TARGET greeter)
   message(STATUS "Skipping the HTTP example services: requires lifering::http, lifering::control and cpp-httplib")
 elseif(NOT LIFERING_SANITIZE)
-  set(links lifering::http lifering::control PkgConfig::lifering_httplib)
   lifering_program(route_tenants SOURCES services/route_tenants.cpp LINKS ${links} lifering::balancer)
   if(TARGET lifering::cache)
     lifering_program(user_cache SOURCES services/user_cache.cpp LINKS ${links} lifering::cache)

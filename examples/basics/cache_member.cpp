@@ -33,7 +33,7 @@ int main(int argc, char** argv) try {
                              .protocol = lifering::options::local().protocol});
   // A member loads a value itself if the owner is slow, or if the cache is still forming. The demo
   // counts the loads, so this program has long timeouts, and waits for all of its peers.
-  lifering::cache_node caches(cluster.start(), {.peer_timeout = 10s, .lease = 3s});
+  lifering::cache_node caches(cluster, {.peer_timeout = 10s, .lease = 3s});
   lifering::cache values(caches, "values", query_database);
   cluster.serve_when_joined().or_throw();
   while (caches.stats().nodes < seeds.size())

@@ -8,7 +8,7 @@ int main() {
   lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:7002", .seeds = seeds});
   lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:7003", .seeds = seeds});
   for (lifering::cluster* member : {&a, &b, &c})
-    member->start().serve_when_joined().or_throw();
+    member->serve_when_joined().or_throw();
   c.await_agreement().or_throw();  // Waits until all members have the same ring.
 
   std::cout << "user:42 belongs to " << a.owner("user:42")->name << '\n';

@@ -43,23 +43,13 @@ int main() {
   const std::string gossip_address = "127.0.0.1:0";
   const std::vector<std::string> seeds;
 
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster({
+  lifering::cluster cluster({
       .name = "shop-1",  // Unique, and stable across restarts.
       .cluster = "shop",
       .bind = gossip_address,
       .seeds = seeds,  // Addresses or DNS names of other members.
       .service = "10.0.0.1:8080",
   });
-  std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
-  cluster.start();  // Joins in the background.
-  auto server = start_your_server(cluster);
-  if (const auto serving = cluster.serve_when_joined(); !serving)  // Starts owning keys.
-    std::cerr << "Not serving: " << serving.message() << '\n';
-  const auto outcome = cluster.wait_for_termination();  // Returns after the keys are handed off.
-  if (!outcome) std::cerr << outcome.message() << '\n';
-  server.join();   // Finish the requests in flight, and then stop your server.
-  cluster.stop();  // Delivers the last events and log lines.
-  std::cout << "left\n";
-  return outcome ? 0 : 1;
+  const auto server = start_your_server(cluster);  // Serves until it is destroyed.
+  return cluster.run();  // Joins, serves, and hands off the keys after SIGTERM or SIGINT.
 }

@@ -19,7 +19,7 @@ std::string query_database(const std::string& tenant) {
 }
 
 struct profile_service {
-  lifering::cluster& cluster;            // It must have been started.
+  lifering::cluster& cluster;
   lifering::cache_node caches{cluster};  // The memory and the port for all caches.
   lifering::cache profiles{caches, "profiles", query_database, {.expiry = 1h}};
 
@@ -34,7 +34,7 @@ int main() {
   const std::vector<std::string> seeds{a.start().self().address.to_string()};
   lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
   lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
-  profile_service services[]{{a}, {b.start()}, {c.start()}};
+  profile_service services[]{{a}, {b}, {c}};
   for (profile_service& each : services)
     each.cluster.serve_when_joined().or_throw();
 

@@ -5,9 +5,7 @@
 #include <iostream>
 #include <lifering/cache.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/cluster/routing.hpp>
 #include <lifering/testing.hpp>
-#include <optional>
 #include <string>
 
 using namespace std::chrono_literals;
@@ -28,9 +26,9 @@ lifering::options in_zone(lifering::options options, const std::string& zone) {
   return options;
 }
 
-std::optional<lifering::member> owner_in(const std::string& zone, lifering::cluster& cluster,
-                                         const std::string& key) {
-  if (auto owner = lifering::routing(cluster, "http-" + zone).owner(key)) return owner;
+lifering::member_view owner_in(const std::string& zone, lifering::cluster& cluster,
+                               const std::string& key) {
+  if (auto owner = cluster.owner("http-" + zone, key)) return owner;
   return cluster.owner(key);  // No member of the zone is serving.
 }
 
@@ -42,7 +40,7 @@ lifering::cache_node_options cache_of(const std::string& zone) {
 
 struct service {
   service(lifering::testing::network& network, const std::string& name, const std::string& zone)
-      : cluster(in_zone(network.options(name), zone)), caches(cluster.start(), cache_of(zone)) {}
+      : cluster(in_zone(network.options(name), zone)), caches(cluster, cache_of(zone)) {}
 
   lifering::cluster cluster;
   lifering::cache_node caches;
@@ -74,11 +72,11 @@ int main() {
   service& west = all.back();
   for (service* each : {&east, &west}) {
     const std::string zone = each->cluster.self().zone;
-    std::cout << zone << " routes anvil to " << owner_in(zone, each->cluster, "anvil").value().name
+    std::cout << zone << " routes anvil to " << owner_in(zone, each->cluster, "anvil")->name
               << ", and caches it on " << each->prices.owner("anvil").value() << '\n';
   }
   std::cout << "north has no members, and routes anvil to "
-            << owner_in("north", east.cluster, "anvil").value().name << '\n';
+            << owner_in("north", east.cluster, "anvil")->name << '\n';
 
   for (service& each : all)
     each.prices.get("anvil").or_throw();

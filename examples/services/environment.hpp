@@ -1,9 +1,8 @@
-// Helpers shared by the example services: environment variables, default ports and exit codes.
+// Helpers shared by the example services: environment variables and default ports.
 #pragma once
 
 #include <charconv>
 #include <cstdlib>
-#include <iostream>
 #include <lifering/cluster.hpp>
 #include <optional>
 #include <stdexcept>
@@ -36,14 +35,4 @@ inline lifering::options default_addresses() {
   const std::string ip = variable("INSTANCE_IP");
   const std::string host = ip.find(':') == ip.npos ? ip : '[' + ip + ']';
   return {.bind = host + ":7946", .service = host + ":8080", .control = host + ":7947"};
-}
-
-// Maps the result of wait_for_termination() to an exit code: 0 after a graceful leave, 1 if keys
-// were lost or the handoff timed out, and 2 if the member was rejected or replaced.
-inline int exit_code(const lifering::result<>& outcome) {
-  if (outcome) return 0;
-  std::cerr << outcome.message() << '\n';
-  const bool handoff_failed =
-      outcome.error() == lifering::errc::keys_lost || outcome.error() == lifering::errc::timed_out;
-  return handoff_failed ? 1 : 2;
 }

@@ -1,15 +1,14 @@
-// Runs a cpp-httplib server behind lifering's HTTP router, in the way that the tutorial shows.
+// Runs a cpp-httplib server behind lifering's HTTP router.
 #pragma once
 
 #include <httplib.h>
 
 #include <cstddef>
-#include <lifering/http.hpp>
 #include <stdexcept>
 #include <string>
 #include <thread>
 
-// Serves on a free loopback port in the background, until stop() or its destruction.
+// Serves on a free loopback port in the background, until its destruction.
 class local_server {
  public:
   explicit local_server(httplib::Server& server, std::size_t workers = CPPHTTPLIB_THREAD_POOL_COUNT)
@@ -23,19 +22,14 @@ class local_server {
       std::this_thread::yield();
   }
 
-  ~local_server() { stop(); }
-
-  // The options of a router in front of this server, without a key function.
-  lifering::http_options router_options() const {
-    return {.server = "127.0.0.1:" + std::to_string(port_), .workers = workers_};
-  }
-
   // Waits for the running handlers.
-  void stop() {
-    if (!thread_.joinable()) return;
+  ~local_server() {
     server_.stop();
     thread_.join();
   }
+
+  std::string address() const { return "127.0.0.1:" + std::to_string(port_); }
+  std::size_t workers() const { return workers_; }
 
  private:
   httplib::Server& server_;

@@ -3,7 +3,6 @@
 #include <httplib.h>
 
 #include <chrono>
-#include <csignal>
 #include <iostream>
 #include <lifering/balancer.hpp>
 #include <lifering/http.hpp>
@@ -14,12 +13,7 @@
 int main() try {
   lifering::options options = lifering::options_from_environment(default_addresses());
   options.pins_file = options.name + ".pins";  // Persists the changes of `lifering pin`.
-
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster(options);
-  for (const int signal_number : {SIGTERM, SIGINT})
-    std::signal(signal_number, [](int) { cluster.begin_leave(); });
-  cluster.start();
+  lifering::cluster cluster(options);
 
   lifering::balancer_options balancing;
   balancing.max_width = number_variable("MAX_WIDTH", 1);
@@ -34,18 +28,14 @@ int main() try {
   });
   local_server local(server);
 
-  lifering::http_options routing = local.router_options();
+  lifering::http_options routing{.server = local.address(), .workers = local.workers()};
   routing.shutdown_delay = std::chrono::seconds(1);  // Enough for a proxy that follows the ring.
   // The router sends all requests of a key to one member. If members may share a tenant, a proxy
   // must choose among them, and each member serves whatever it receives; see guide/proxies.md.
   if (balancing.max_width == 1)
     routing.key = [](const lifering::http_request& request) { return request.header("X-Tenant"); };
   lifering::http_router router(cluster, routing);
-
-  const auto outcome = router.serve();
-  local.stop();
-  cluster.stop();  // Delivers the last events and log lines.
-  return exit_code(outcome);
+  return cluster.run();
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';
   return 2;

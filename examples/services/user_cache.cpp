@@ -2,7 +2,6 @@
 #include <httplib.h>
 
 #include <chrono>
-#include <csignal>
 #include <iostream>
 #include <lifering/cache.hpp>
 #include <lifering/http.hpp>
@@ -19,12 +18,7 @@ void reply(httplib::Response& response, int status, const std::string& text) {
 }
 
 int main() try {
-  const lifering::options options = lifering::options_from_environment(default_addresses());
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster(options);
-  for (const int signal_number : {SIGTERM, SIGINT})
-    std::signal(signal_number, [](int) { cluster.begin_leave(); });
-  cluster.start();
+  lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
 
   // Replace this with your database query. It is called only on a cluster-wide cache miss.
   const auto query_user = [&](const std::string& id) -> lifering::loaded {
@@ -53,11 +47,8 @@ int main() try {
 
   // Any member can read any entry, so the router needs no key. It only queues requests for the
   // server's workers, and lets them complete during a shutdown.
-  lifering::http_router router(cluster, local.router_options());
-  const auto outcome = router.serve();
-  local.stop();
-  cluster.stop();  // Delivers the last events and log lines.
-  return exit_code(outcome);
+  lifering::http_router router(cluster, {.server = local.address(), .workers = local.workers()});
+  return cluster.run();
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';
   return 2;

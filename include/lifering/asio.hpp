@@ -380,18 +380,10 @@ auto async_serve_when_joined(cluster& member, Token&& token = {}) {
       std::forward<Token>(token));
 }
 
-/// Asynchronous cluster::wait_for_termination(). Completes with `result<>`.
-template <class Token = token_detail::default_token>
-auto async_wait_for_termination(cluster& member, Token&& token = {}) {
-  return token_detail::async_observe<result<>>(
-      [&member](auto&& done) { return member.wait_for_termination(std::move(done)); },
-      std::forward<Token>(token));
-}
-
-/// Asynchronous cluster::leave(). Completes with `result<leave_report>`.
+/// Asynchronous cluster::leave(). Completes with `result<>`.
 template <class Token = token_detail::default_token>
 auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token = {}) {
-  return async_call<result<leave_report>>(
+  return async_call<result<>>(
       [&member, timeout](auto&& done) { return member.leave(timeout, std::move(done)); },
       std::forward<Token>(token));
 }

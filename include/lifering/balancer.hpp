@@ -89,8 +89,8 @@ struct balancer_options {
 /// and the status page report the member's ten hottest tenants.
 class LIFERING_API balancer {
  public:
-  /// Starts balancing. Construct it just before or after cluster::start(). Throws
-  /// errc::invalid_option, or invalid_placement unless the cluster's placement is `slots`.
+  /// Starts the member, and begins to balance. Throws as cluster::start() does;
+  /// errc::invalid_option; or invalid_placement unless the cluster's placement is `slots`.
   explicit balancer(cluster& member, balancer_options options = {});
 
   /// Returns the keys that the balancer has moved to this member. May wait for a peer's response

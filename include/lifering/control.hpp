@@ -26,10 +26,6 @@ namespace lifering {
 
 class cluster;  // <lifering/cluster.hpp>
 
-/// The HTML of the status page, as a static string. Its requests use relative URLs, so serve it
-/// under any path that ends in a slash.
-LIFERING_API std::string_view to_html() noexcept;
-
 namespace control {
 
 struct context;  ///< The implementation of `handler`.

@@ -41,7 +41,6 @@ namespace lifering {
 /// | `operation_canceled`             | canceled                                                 |
 /// | `host_unreachable`               | unreachable                                              |
 /// | `not_connected`                  | not_started, stopped                                     |
-/// | `already_connected`              | already_started                                          |
 /// | `address_in_use`                 | address_in_use                                           |
 /// | `permission_denied`              | wrong_cluster and the other wrong_ codes                 |
 /// | `protocol_error`                 | not_a_member, not_listening                              |
@@ -70,11 +69,10 @@ enum class errc {
   not_found,            ///< A cache key has no value.
 
   // The state of the cluster object.
-  not_started,      ///< `start()` has not been called.
-  already_started,  ///< `start()` was called before.
-  stopped,          ///< The object was stopped or destroyed, or the member has left.
-  busy,             ///< A queue is full or a limit is reached; try again later.
-  would_deadlock,   ///< The call would block the thread that has to do its work.
+  not_started,     ///< The member has not started yet.
+  stopped,         ///< The object was stopped or destroyed, or the member has left.
+  busy,            ///< A queue is full or a limit is reached; try again later.
+  would_deadlock,  ///< The call would block the thread that has to do its work.
 
   // The network.
   address_in_use,     ///< Another process holds the port. Nothing was opened.
@@ -138,9 +136,6 @@ inline std::string to_string(const problem& found) {
   return found.text;
 }
 
-/// Throws std::system_error if there is a problem. The exception's what() is the problem's text.
-LIFERING_API void throw_if(const std::optional<problem>& found);
-
 template <class Value = void>
 class result;
 
@@ -198,8 +193,6 @@ class [[nodiscard]] result<void> {
   void or_throw() const {
     if (error_) throw_error();
   }
-  /// The same as or_throw().
-  void value() const { or_throw(); }
 
  private:
   // Not inline, so that this header compiles with -fno-exceptions.
@@ -231,7 +224,7 @@ concept value_for =
 }  // namespace result_detail
 
 /// Either a value, or an error with a message. It resembles std::expected, but every access to the
-/// value is checked: after a failure, value(), or_throw(), `*` and `->` throw std::system_error,
+/// value is checked: after a failure, or_throw(), `*` and `->` throw std::system_error,
 /// whose what() is message(). Several threads may read one result concurrently.
 template <class Value>
 class [[nodiscard]] result {
@@ -260,28 +253,23 @@ class [[nodiscard]] result {
 
   /// A reference to the value. A temporary result returns the value itself, so that it can be used
   /// as the range of a `for` loop.
-  Value& value() & {
+  Value& operator*() & {
     status_.or_throw();
     return *value_;
   }
-  const Value& value() const& {
+  const Value& operator*() const& {
     status_.or_throw();
     return *value_;
   }
-  Value value() && { return std::move(value()); }
-
-  /// The same as value().
-  Value& operator*() & { return value(); }
-  const Value& operator*() const& { return value(); }
-  Value operator*() && { return std::move(value()); }
+  Value operator*() && { return std::move(**this); }
 
   /// Accesses a member of the value. The pointer is valid only while the result exists.
-  Value* operator->() { return std::addressof(value()); }
-  const Value* operator->() const { return std::addressof(value()); }
+  Value* operator->() { return std::addressof(**this); }
+  const Value* operator->() const { return std::addressof(**this); }
 
-  /// Like value(), but always copies or moves the value out.
-  Value or_throw() const& { return value(); }
-  Value or_throw() && { return std::move(value()); }
+  /// Like `*`, but always copies or moves the value out.
+  Value or_throw() const& { return **this; }
+  Value or_throw() && { return std::move(**this); }
 
   /// The value, or `fallback` after a failure.
   template <class From = Value>

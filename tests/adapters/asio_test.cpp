@@ -91,8 +91,8 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
   CHECK(sent.get().error() == errc::not_listening);
   auto queried = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);
-  CHECK(queried.get().or_throw().declined == lifering::member_names{"a"});
-  CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
+  CHECK(queried.get().or_throw().declined == std::vector<std::string>{"a"});
+  CHECK(lifering::async_leave(second, 10s, asio::use_future).get());
 }
 
 TEST_CASE("async_join() returns usage errors and network errors in its result instead of throwing",
@@ -182,15 +182,18 @@ TEST_CASE(
 }
 
 TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
-  cluster member(member_options("a"));
+  auto options = member_options("a");
+  options.bootstrap_expect = 2;  // The calls below wait for a second member, which never comes.
+  options.seeds = {"127.0.0.1:1"};
+  cluster member(options);
   member.start().serve();
   const auto resource = std::make_shared<int>();
   {
     asio::io_context loop;
     const auto handler = [resource](const lifering::result<>&) { std::abort(); };
-    lifering::async_wait_for_termination(member, asio::bind_executor(loop, handler));
-    lifering::async_wait_for_termination(member,
-                                         asio::bind_executor(asio::make_strand(loop), handler));
+    lifering::async_serve_when_joined(member, asio::bind_executor(loop, handler));
+    lifering::async_serve_when_joined(member,
+                                      asio::bind_executor(asio::make_strand(loop), handler));
     loop.poll();
   }
   CHECK(resource.use_count() == 1);
@@ -356,7 +359,7 @@ TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
   cluster second(member_options("b"));
   first.start().serve();
   second.start().serve();
-  std::size_t acknowledged = 0;
+  bool has_left = false;
   asio::co_spawn(
       context,
       [&]() -> asio::awaitable<void> {
@@ -365,11 +368,11 @@ TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
         CHECK(seeds);
         CHECK(second.members().size() == 2);
         const auto left = co_await lifering::async_leave(second, asio::use_awaitable);
-        acknowledged = left.or_throw().acknowledged;
+        has_left = left.has_value();
       },
       asio::detached);
   context.run();
-  CHECK(acknowledged == 1);
+  CHECK(has_left);
 }
 #endif
 

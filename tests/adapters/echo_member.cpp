@@ -4,7 +4,6 @@
 //
 // `tls` is `router` with mutual TLS, and reads its certificates from the current directory. As a
 // control, `manual` forwards calls as the README's request routing describes, without the router.
-#include <csignal>
 #include <fstream>
 #include <lifering/grpc.hpp>
 #include <map>
@@ -87,14 +86,12 @@ int main(int argc, char** argv) {
   const std::vector<std::string> arguments(argv + 1, argv + argc);
   const std::string& mode = arguments.at(0);
   const std::string& grpc_address = arguments.at(3);
-  static lifering::cluster cluster({.name = arguments.at(1),
-                                    .cluster = "echo",
-                                    .bind = arguments.at(2),
-                                    .seeds = {arguments.begin() + 4, arguments.end()},
-                                    .service = grpc_address,
-                                    .level = lifering::log_level::warning});
-  std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
-  cluster.start();
+  lifering::cluster cluster({.name = arguments.at(1),
+                             .cluster = "echo",
+                             .bind = arguments.at(2),
+                             .seeds = {arguments.begin() + 4, arguments.end()},
+                             .service = grpc_address,
+                             .level = lifering::log_level::warning});
 
   auto channel_credentials = grpc::InsecureChannelCredentials();
   auto server_credentials = grpc::InsecureServerCredentials();
@@ -118,5 +115,5 @@ int main(int argc, char** argv) {
   grpc::ServerBuilder builder;
   builder.AddListeningPort(grpc_address, server_credentials).RegisterService(&calls);
   const auto server = builder.BuildAndStart();
-  return server && router.serve(*server) ? 0 : 1;
+  return server ? router.run(*server) : 2;
 }

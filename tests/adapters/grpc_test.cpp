@@ -362,7 +362,7 @@ struct three_members {
   std::string key_of(const std::vector<std::string>& owners) {
     for (int number = 0;; ++number) {
       const std::string key = "key-" + std::to_string(number);
-      const auto found = lifering::routing(a.cluster, ring_name).owners(key, owners.size());
+      const auto found = a.cluster.owners(ring_name, key, owners.size());
       if (std::ranges::equal(found, owners, {}, &lifering::member::name)) return key;
     }
   }
@@ -1016,7 +1016,7 @@ TEST_CASE("serve() reports readiness, and completes the running calls after the 
     return ended_well.get() && status.SerializeAsString() == "\x08\x01";
   };
   lifering::extension(all.b.cluster).stay_joining();
-  auto served = std::async(std::launch::async, [&] { return all.b.router.serve(*all.b.server); });
+  auto served = std::async(std::launch::async, [&] { return all.b.router.run(*all.b.server); });
   CHECK(eventually([&] { return all.b.cluster.readiness() && is_serving(); }));
   all.b.cluster.drain();
   CHECK(eventually([&] { return !is_serving(); }));
@@ -1030,7 +1030,7 @@ TEST_CASE("serve() reports readiness, and completes the running calls after the 
   CHECK(served.wait_for(300ms) == std::future_status::timeout);
   all.b.app.hangs = false;
   CHECK(write.get().status.ok());
-  CHECK(served.get());
+  CHECK(served.get() == 0);
   CHECK(all.b.call("Write", key).status.error_code() == grpc::UNAVAILABLE);
 }
 

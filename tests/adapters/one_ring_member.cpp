@@ -4,7 +4,6 @@
 //     one_ring_member core|all
 //
 // With `all`, it runs two caches and an ownership group.
-#include <csignal>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/control.hpp>
@@ -95,9 +94,7 @@ class service final : public echo::Echo::Service {
 
 int main(int argc, char** argv) {
   lifering::options options = lifering::options_from_environment();
-  static lifering::cluster cluster(options);
-  std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
-  cluster.start();
+  lifering::cluster cluster(options);
 
   lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials(), {.service = "grpc"});
   service calls(cluster, router, options, argc > 1 && std::string_view(argv[1]) == "all");
@@ -105,5 +102,5 @@ int main(int argc, char** argv) {
   grpc::ServerBuilder builder;
   builder.AddListeningPort(options.services.at("grpc"), grpc::InsecureServerCredentials());
   const auto server = builder.RegisterService(&calls).BuildAndStart();
-  return server && router.serve(*server) ? 0 : 1;
+  return server ? router.run(*server) : 2;
 }

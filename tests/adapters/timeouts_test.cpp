@@ -1,5 +1,6 @@
 // Services pass on the remaining time of a request, so every function with a timeout must accept
 // one that has expired and one that is unlimited.
+#include <csignal>
 #include <future>
 #include <lifering/cache.hpp>
 #include <lifering/cluster/messenger.hpp>
@@ -137,8 +138,8 @@ TEST_CASE("a call with an unlimited timeout waits until it succeeds") {
   CHECK(routing(service.a).unpin("key", unlimited));
   CHECK(service.late.join({}, unlimited));
   CHECK(service.b.leave(unlimited));
-  service.late.begin_leave(unlimited);
-  CHECK(service.late.wait_for_termination());
+  const auto terminate = [] { return ::kill(::getpid(), SIGTERM) == 0; };
+  CHECK(service.late.run({.leave_timeout = unlimited, .is_healthy = terminate}) == 0);
 }
 
 TEST_CASE("the event stream waits for the next event with an unlimited timeout") {

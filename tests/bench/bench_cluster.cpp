@@ -197,7 +197,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
   lifering::generate_key(text);
   const auto keys = keys_with({text.data(), text.size()});
   for (unsigned i = 0; i < plan_.n; ++i) {
-    auto options = lifering::options::lan();
+    lifering::options options;
     options.name = name_of(i);
     options.cluster = "bench";
     options.bind = "127.0.0.1:" + std::to_string(plan_.port + i);

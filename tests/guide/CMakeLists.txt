@@ -69,34 +69,21 @@ if(TARGET route_http)
     LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
 lifering_add_test(guide.route_request COMMAND route_request LABELS long
-  PROPERTIES PASS_REGULAR_EXPRESSION "rejected, since the key has no owner.*served user:42.*left")
+  PROPERTIES PASS_REGULAR_EXPRESSION "rejected, since the key has no owner.*served user:42")
 
-# The program at the top of cluster.hpp runs on loopback, and ends in three ways.
+# The program at the top of cluster.hpp runs on loopback.
 set(header ${PROJECT_SOURCE_DIR}/include/lifering/cluster.hpp)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
 file(READ ${header} recipe)
-string(REGEX REPLACE "\n// Guarantees:.*" "" recipe "${recipe}")
-string(REPLACE "\n//     " "\n" recipe "${recipe}")
-string(REGEX MATCH "// Meanwhile.*" request "${recipe}")
-string(REPLACE "${request}" "" program "${recipe}")
-string(REGEX REPLACE "\\.bind = [^)]*" ".bind = \"127.0.0.1:0\", .log = log_slowly}" program "${program}")
-string(REGEX REPLACE "// Create the cache[^\n]*" "member = &cluster;\nyour_server server(argv[1]);" program "${program}")
-string(REGEX REPLACE "// Finish the requests[^\n]*" "server.stop();" program "${program}")
+string(REGEX MATCH "\n//     int main(\n//     |[^\n])+" program "${recipe}")
+string(REGEX MATCH "\n//     const auto owner(\n//     |[^\n])+" request "${recipe}")
+string(REPLACE "\n//     " "\n" program "${program}")
+string(REPLACE "\n//     " "\n" request "${request}")
+string(REGEX REPLACE "\\.seeds = {[^}]*}" ".bind = \"127.0.0.1:0\"" program "${program}")
 configure_file(header_recipe.cpp.in header_recipe.cpp @ONLY)
-
-# recipe_test(<name> <program> <argument> <expected output>)
-function(recipe_test name program ending expected)
-  lifering_add_test(guide.header_recipe_${name} COMMAND sh -c [["$0" "$1" && echo "exit code 0" || echo "exit code $?"]] $<TARGET_FILE:${program}> ${ending}
-    LABELS long PROPERTIES PASS_REGULAR_EXPRESSION "${expected}\n")
-endfunction()
 lifering_program(header_recipe SOURCES ${CMAKE_CURRENT_BINARY_DIR}/header_recipe.cpp)
-recipe_test(leaves_on_a_signal header_recipe signal "requests finished.*still usable: cache-1.*exit code 0")
-recipe_test(finishes_requests_after_a_timeout header_recipe slow-leave "requests finished.*exit code 1")
-if(TARGET lifering::cache)
-  lifering_program(header_recipe_with_cache SOURCES ${CMAKE_CURRENT_BINARY_DIR}/header_recipe.cpp LINKS lifering::cache)
-  target_compile_definitions(header_recipe_with_cache PRIVATE WITH_CACHE)
-  recipe_test(allows_exit_on_any_thread header_recipe_with_cache exit "still usable: cache-1.*exit code 3")
-endif()
+lifering_add_test(guide.header_recipe COMMAND sh -c [["$0" && echo "exit code 0"]] $<TARGET_FILE:header_recipe>
+  LABELS long PROPERTIES PASS_REGULAR_EXPRESSION "served key.*exit code 0")
 
 # Fails on a public name without a comment, and on a dead link.
 if(LIFERING_DOXYGEN AND LIFERING_STYLESHEET)

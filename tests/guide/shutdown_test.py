@@ -60,11 +60,14 @@ def check_that_all_servers_are_listed():
     assert programs == listed, f"EXAMPLES does not match the servers in examples/: {programs ^ listed}"
 
 
-def check_that_examples_follow_the_header():
-    """exit() would destroy a static cluster under running threads, and an exception would skip the requests in flight."""
-    mistake = re.compile(r"static lifering::cluster \w|wait_for_termination\(\)\.or_throw")
-    for path in *(ROOT / "examples").rglob("*.[ch]pp"), *(ROOT / "include").rglob("*.hpp"):
-        assert not mistake.search(path.read_text()), f"{path} does not start and stop as the top of cluster.hpp shows"
+def check_that_examples_leave_the_lifetime_to_run():
+    """No example, header or page has a cluster that is static or leaked, or a signal handler."""
+    mistake = re.compile(r"static (lifering::)?cluster\b|new (lifering::)?cluster\(|\b(signal|sigaction)\(SIG(TERM|INT)")
+    paths = [ROOT / "README.md", *(path for directory in ("examples", "include") for path in (ROOT / directory).rglob("*"))]
+    for path in paths:
+        if path.suffix in (".cpp", ".hpp", ".md"):
+            found = mistake.search(path.read_text())
+            assert not found, f"{path} contains {found[0]!r}, but should start and stop as the top of cluster.hpp shows"
 
 
 def is_listening(port):
@@ -93,7 +96,7 @@ def check_signal_during_start(bin_directory, example, database):
 
 
 def check_signal_during_name_conflict(bin_directory, example, database):
-    """serve_when_joined() waits for as long as another process has the name, so only the signal can end this start."""
+    """run() waits for as long as another process has the name, so only the signal can end this start."""
     with contextlib.ExitStack() as cleanup:
         log = cleanup.enter_context(tempfile.NamedTemporaryFile())
         start(cleanup, [bin_directory / "lifering-agent", "--name", example.name, "--cluster", example.cluster, "--bind", PEER_ADDRESS],
@@ -138,7 +141,7 @@ def shut_down(bin_directory, example, database, signal_number):
 def main():
     bin_directory, program = pathlib.Path(sys.argv[1]).resolve(), sys.argv[2]
     check_that_all_servers_are_listed()
-    check_that_examples_follow_the_header()
+    check_that_examples_leave_the_lifetime_to_run()
     example = {example.program: example for example in EXAMPLES}[program]
 
     with contextlib.ExitStack() as cleanup:

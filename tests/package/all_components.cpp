@@ -39,7 +39,7 @@ int main() {
   check("the test network has members", lifering::testing::network().options("b").name == "b");
   check("an HTTP router requires a server", lifering::http_options{}.validate().has_value());
   check("other placements are known", lifering::compat::is_name("maglev"));
-  const std::string_view page = lifering::to_html();
+  const std::string page = lifering::control::handler(cluster)({.method = "GET", .path = "/"}).body;
   check("the status page has its scripts",
         page.find("function") != page.npos && page.find(".js@") == page.npos);
   check("the lease stores can be made",

@@ -1,8 +1,9 @@
-// Starting members, and checking that they serve.
+// Starting members, checking that they serve, and waiting for their end.
 #pragma once
 
 #include <algorithm>
 #include <cstddef>
+#include <future>
 #include <lifering/cluster.hpp>
 
 namespace lifering_test {
@@ -11,6 +12,20 @@ namespace lifering_test {
 inline lifering::cluster& start_serving(lifering::cluster& member) {
   member.start().serve();
   return member;
+}
+
+/// A callback for operations whose outcome doesn't matter to the test.
+inline constexpr auto ignore_result = [](const lifering::result<>&) {};
+
+/// Blocks until the member has left or stopped, and returns its end_event.
+inline lifering::end_event wait_for_end(lifering::cluster& member) {
+  std::promise<lifering::end_event> promise;
+  auto future = promise.get_future();
+  const auto listener =
+      member.on_event([&](const lifering::end_event& event) { promise.set_value(event); });
+  future.wait();
+  listener.remove();
+  return future.get();
 }
 
 /// Whether `observer` lists exactly `count` members, none of which is still joining. A member with

@@ -11,4 +11,5 @@ find_package(PkgConfig REQUIRED)
 pkg_check_modules(httplib REQUIRED IMPORTED_TARGET cpp-httplib)
 
 add_executable(greeter greeter.cpp)
+target_include_directories(greeter PRIVATE lifering/examples/services)  # For local_server.hpp.
 target_link_libraries(greeter PRIVATE lifering::http lifering::control PkgConfig::httplib)

@@ -1,7 +1,6 @@
 // A gRPC service in which each user is served by one member. examples/guide/grpc.md explains it.
 #include <grpcpp/grpcpp.h>
 
-#include <csignal>
 #include <iostream>
 #include <lifering/grpc.hpp>
 #include <stdexcept>
@@ -55,17 +54,13 @@ int main(int argc, char** argv) try {
   const std::vector<std::string> seeds(argv + 3, argv + argc);
   const std::string grpc_address = ip + ":50051";
 
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster({
+  lifering::cluster cluster({
       .name = name,             // Unique, and stable across restarts.
       .cluster = "greeters",    // The same on all members.
       .bind = ip + ":7946",     // The gossip address, for UDP and TCP.
       .seeds = seeds,           // The gossip addresses of some members.
       .service = grpc_address,  // Where the other members forward calls.
   });
-  for (const int signal_number : {SIGTERM, SIGINT})
-    std::signal(signal_number, [](int) { cluster.begin_leave(); });
-  cluster.start();
 
   lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials());
   greeter service(name, router);
@@ -76,10 +71,7 @@ int main(int argc, char** argv) try {
   const auto server = builder.RegisterService(&service).BuildAndStart();
   if (!server) throw std::runtime_error("failed to listen on " + grpc_address);
 
-  const auto outcome = router.serve(*server);  // Replaces server->Wait().
-  if (!outcome) std::cerr << "grpc_greeter: " << outcome.message() << '\n';
-  cluster.stop();  // Delivers the last events and log lines.
-  return outcome ? 0 : 1;
+  return router.run(*server);  // Replaces server->Wait().
 } catch (const std::exception& error) {
   std::cerr << "grpc_greeter: " << error.what() << '\n';
   return 1;

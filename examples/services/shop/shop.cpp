@@ -10,7 +10,6 @@
 #include <httplib.h>
 
 #include <chrono>
-#include <csignal>
 #include <functional>
 #include <iostream>
 #include <lifering/balancer.hpp>
@@ -223,27 +222,20 @@ class shop {
 }  // namespace
 
 int main() try {
-  const auto options = lifering::options_from_environment(default_addresses());
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster(options);
-  for (const int signal_number : {SIGTERM, SIGINT})
-    std::signal(signal_number, [](int) { cluster.begin_leave(); });
+  lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   database db(variable("DATABASE"));
-  shop service(cluster.start(), db);
+  shop service(cluster, db);
 
   httplib::Server server;
   server.set_payload_max_length(64 << 10);
   service.add_routes(server);
   local_server local(server, workers);
 
-  lifering::http_options routing = local.router_options();
+  lifering::http_options routing{.server = local.address(), .workers = local.workers()};
   routing.key = key_of;
   routing.response_timeout = milliseconds(number_variable("FORWARD_TIMEOUT_MS", 15'000));
   lifering::http_router router(cluster, routing);
-  const auto outcome = router.serve([&db] { return db.is_healthy(); });
-  local.stop();
-  cluster.stop();  // Delivers the last events and log lines.
-  return exit_code(outcome);
+  return cluster.run({.is_healthy = [&db] { return db.is_healthy(); }});
 } catch (const std::exception& error) {
   std::cerr << "shop: " << error.what() << '\n';
   return 2;

@@ -11,7 +11,6 @@
 
 #include <chrono>
 #include <condition_variable>
-#include <csignal>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -325,11 +324,7 @@ int run(settings config) {
   // The handlers share the database object, because a handler that is stuck may outlive the
   // ownership object.
   const auto db = std::make_shared<database>(config.database_address);
-  // Never destroyed, so that signal handlers and other threads can use it even during exit().
-  static auto& cluster = *new lifering::cluster(config.member);
-  for (const int signal_number : {SIGTERM, SIGINT})
-    std::signal(signal_number, [](int) { cluster.begin_leave(); });
-  cluster.start();
+  lifering::cluster cluster(config.member);
   lifering::ownership keys(cluster, lifering::postgres_lease_store(config.database_address),
                            handlers_for(db), config.ownership);
 
@@ -350,18 +345,16 @@ int run(settings config) {
             << std::endl;
 
   // A rolling restart should wait for "ready" before it stops the next member.
-  cluster.serve_when_joined([&keys](const lifering::result<>& serving) {
+  cluster.serve_when_joined([&](const lifering::result<>& serving) {
     if (!serving) return;
-    keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
+    keys.wait_balanced(1h, [&cluster](const lifering::result<>& balanced) {
       if (balanced && cluster.self().phase == lifering::member_phase::serving)
         std::cout << "ready" << std::endl;
     });
   });
 
   // The server keeps running while the tenants are stored and handed off, to forward late calls.
-  const auto outcome = router.serve(*server);
-  cluster.stop();  // Delivers the last events and log lines.
-  return exit_code(outcome);
+  return router.run(*server);
 }
 
 settings read_settings(const std::vector<std::string>& arguments) {

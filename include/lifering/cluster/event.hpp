@@ -111,15 +111,14 @@ struct readiness_event {
 
 /// Why this member has left or stopped.
 enum class end_cause : std::uint8_t {
-  left,      ///< A leave has finished, begun by your code or by `lifering leave`.
-  rejected,  ///< A seed rejected this member during cluster::serve_when_joined().
+  left,      ///< A leave has finished, begun by a signal, your code or `lifering leave`.
+  rejected,  ///< A seed rejected this member before it served.
   stopped,   ///< cluster::stop() was called before a leave had finished.
 };
 
 /// This member has permanently left the cluster or stopped. The event is delivered exactly once,
 /// even to listeners that are added later. However, the cluster's destructor discards undelivered
-/// events, and wait_for_termination() doesn't wait for listeners. If you rely on this event, call
-/// cluster::stop() before you destroy the object.
+/// events. If you don't use cluster::run(), call cluster::stop() before you destroy the object.
 struct end_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When the member terminated.

@@ -51,11 +51,6 @@ class LIFERING_API monitor {
   /// Whether this member is alone, joined, rejected or isolated. Takes no lock.
   lifering::connectivity connectivity() const noexcept;
 
-  /// How often this member has learned that its peers declared it failed, as after a long pause.
-  /// The count increases before the event `declared_failed` is delivered. Takes no lock. To detect
-  /// stale state, use cluster::owned_since().
-  std::uint64_t times_declared_failed() const noexcept;
-
   /// How far the protocol's thread is behind its schedule, for a liveness check. It is normally 0,
   /// and starts to grow within a second of a stall. Takes no lock.
   std::chrono::milliseconds protocol_lag() const noexcept;
@@ -64,7 +59,8 @@ class LIFERING_API monitor {
   std::vector<metric> stats() const;
 
   /// Reports whether the application is healthy, until the next report; see health_options. A
-  /// healthy report doesn't undo drain().
+  /// healthy report overrides neither drain() nor a failing health check. May be called at any
+  /// time.
   void set_health(bool good) const;
 
   /// Replaces `options::level`, from the next log line on.

@@ -5,7 +5,7 @@
 //     routing.dedicate("app-7").or_throw();           // and only the segments of its pinned keys.
 //
 //     lifering::routing history(cluster, "history");  // The members that offer this service.
-//     if (const auto owner = history.owner(key)) send_to(owner->services.at("history"));
+//     history.on_change([](const lifering::ring_event& change) { std::cout << change << '\n'; });
 //
 // <lifering/ring/claims.hpp> has the rules for pins, and cluster::ring() describes service rings.
 #pragma once
@@ -64,10 +64,6 @@ class LIFERING_API routing {
   /// service rings, so the service's name may come from an untrusted request. It may take a lock
   /// and build the ring.
   ring_snapshot snapshot() const;
-
-  /// Like cluster::owner() and cluster::owners(), on snapshot().
-  std::optional<member> owner(std::string_view key) const;
-  std::vector<member> owners(std::string_view key, std::size_t n) const;
 
   /// Registers a listener for the changes of this ring, and of its tokens; see ring_event. Like
   /// cluster::ring(service), it may throw too_many_rings.

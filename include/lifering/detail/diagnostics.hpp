@@ -14,6 +14,9 @@
 
 namespace lifering {
 
+/// A list of the names of members or components.
+using member_names = std::vector<std::string>;
+
 /// The addresses of each seed, as of its last successful lookup.
 using seed_lookups = std::map<std::string, std::vector<endpoint>>;
 

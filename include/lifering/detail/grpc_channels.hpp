@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/grpc/options.hpp>
 #include <limits>
 #include <map>

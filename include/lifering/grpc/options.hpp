@@ -32,7 +32,7 @@ struct grpc_options {
   std::chrono::milliseconds routing_timeout{15000};
 
   /// How long a member that has left may take to complete its calls. After this time,
-  /// grpc_router::serve() cancels the calls of its server, and the other members cancel the calls
+  /// grpc_router::run() cancels the calls of its server, and the other members cancel the calls
   /// that they have forwarded to it.
   std::chrono::milliseconds shutdown_timeout{5000};
 };

@@ -9,6 +9,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <thread>
 #include <utility>
 
@@ -313,7 +314,7 @@ balancer::balancer(cluster& member, balancer_options options) {
     throw_if(problem{errc::invalid_placement,
                      "the balancer requires the slots placement, but the cluster uses " + kind});
   }
-  driver_ = std::make_unique<balancer_driver>(member, options);
+  driver_ = std::make_unique<balancer_driver>(ensure_started(member), options);
 }
 
 balancer::~balancer() {

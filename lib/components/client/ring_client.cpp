@@ -8,6 +8,7 @@
 #include <condition_variable>
 #include <cstdio>
 #include <deque>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>

@@ -1,5 +1,6 @@
 // Parsing a placement by its system's name, and the functions that work for every system.
 #include <lifering/compat.hpp>
+#include <lifering/detail/throw_if.hpp>
 
 #include "base/check.hpp"
 #include "compat/system_rule.hpp"

@@ -2,6 +2,7 @@
 #include "compat/option_text.hpp"
 
 #include <charconv>
+#include <lifering/detail/throw_if.hpp>
 
 namespace lifering::compat {
 

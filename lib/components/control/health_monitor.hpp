@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <condition_variable>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <memory>
 #include <thread>

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <string>
 #include <vector>

@@ -3,6 +3,7 @@
 #include <map>
 #include <tuple>
 
+#include "control/page.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
@@ -121,7 +122,7 @@ ring_shares shares_of(context& shared, const std::string& name) {
 }  // namespace
 
 response get_page(context&, const request&) {
-  return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
+  return {.content_type = "text/html; charset=utf-8", .body = std::string(status_page())};
 }
 
 response get_members(context& shared, const request& req) {
@@ -223,7 +224,7 @@ response get_owner(context& shared, const request& req) {
   const auto count = static_cast<std::size_t>(number_parameter(req, "n", 3, max_owners));
   json body{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
   const auto ring = ring_parameter(shared, req);
-  const auto owners = routing(shared.cluster, ring).owners(key, count);
+  const auto owners = extension(shared.cluster).owners(ring, key, count);
   for (const auto& each : owners)
     body["owners"].push_back(each.name);
   if (!owners.empty()) {

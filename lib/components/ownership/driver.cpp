@@ -4,6 +4,7 @@
 #include <atomic>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <set>
 #include <utility>
 

@@ -1,5 +1,6 @@
 // The public classes of <lifering/ownership.hpp>. They check arguments, and call the I/O driver.
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ownership.hpp>
 
 #include "base/option_checks.hpp"
@@ -109,8 +110,8 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
                      "the `start` handler requires a `stop` handler; without one, a job would keep "
                      "running after its key moves to another member"});
   }
-  driver_ = std::make_shared<ownership_detail::ownership_driver>(members, std::move(store),
-                                                                 std::move(handlers), settings);
+  driver_ = std::make_shared<ownership_detail::ownership_driver>(
+      ensure_started(members), std::move(store), std::move(handlers), settings);
   driver_->start();
 }
 

@@ -1,6 +1,7 @@
 // testing::network, whose `transport` delivers each packet by a direct function call.
 #include <algorithm>
 #include <lifering/cluster/transport.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/testing.hpp>
 #include <map>
 #include <mutex>

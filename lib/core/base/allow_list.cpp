@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <lifering/detail/throw_if.hpp>
 
 #include "base/text.hpp"
 

@@ -50,6 +50,20 @@ bool components::report(const component& target, std::optional<component_report>
   return has_changed;
 }
 
+bool components::report_health(const component& target, component_health health) {
+  const base::unique_lock lock(mutex_);
+  const auto found = std::ranges::find(entries_, &target, &entry::attached);
+  return found != entries_.end() && std::exchange((*found)->health, health) != health;
+}
+
+component_health components::worst_health() const {
+  component_health worst = component_health::good;
+  const base::unique_lock lock(mutex_);
+  for (const auto& each : entries_)
+    worst = std::max(worst, each->health);
+  return worst;
+}
+
 std::map<std::string, component_report> components::reports() const {
   std::map<std::string, component_report> all;
   const base::unique_lock lock(mutex_);
@@ -61,6 +75,7 @@ std::map<std::string, component_report> components::reports() const {
 void components::add_reports_to(readiness_inputs& inputs) const {
   const base::unique_lock lock(mutex_);
   for (const auto& each : entries_) {
+    if (each->health != component_health::good) inputs.failing_checks.push_back(each->name);
     if (!each->report) continue;
     if (!each->report->available) inputs.unavailable_components.push_back(each->name);
     if (each->report->holds_lease) inputs.holds_lease = true;

@@ -27,7 +27,7 @@ class components {
  public:
   using query_handler = std::function<void(const incoming_query&)>;
 
-  // The next five functions implement the functions of lifering::extension, which documents them.
+  // The next six functions implement the functions of lifering::extension, which documents them.
 
   void attach(component& added, std::string name);
   void on_operator_query(const component& target, std::string topic, query_handler handler);
@@ -35,9 +35,14 @@ class components {
   /// Stores the component's status report. Returns whether it has changed in a way that matters to
   /// the member's readiness or to a handoff.
   bool report(const component& target, std::optional<component_report> report);
+  /// Returns whether the component's health has changed.
+  bool report_health(const component& target, component_health health);
   std::map<std::string, component_report> reports() const;
 
-  /// Records in `inputs` which components can't serve requests, and whether any holds a lease.
+  component_health worst_health() const;
+
+  /// Records in `inputs` which components can't serve requests or have not passed their health
+  /// check, and whether any holds a lease.
   void add_reports_to(readiness_inputs& inputs) const;
 
   /// Calls `function` for each attached component. detach() waits for such a call.
@@ -57,6 +62,7 @@ class components {
     component* attached;
     std::string name;
     std::optional<component_report> report{};
+    component_health health = component_health::good;
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
     std::map<std::string, query_handler, std::less<>> handlers{};  ///< By topic.
   };

@@ -73,10 +73,6 @@ std::string to_string(const member_update& change) {
                 "services", change.services);
 }
 
-std::string to_string(const leave_report& report) {
-  return fields("acknowledged", report.acknowledged);
-}
-
 std::string to_string(const member_event& change) {
   return fields("event", change.kind, "name", change.subject.name, "address",
                 change.subject.address, "restarted", change.restarted);

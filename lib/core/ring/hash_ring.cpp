@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ring.hpp>
 #include <optional>
 #include <thread>

@@ -1,6 +1,7 @@
 #include "ring/snapshot.hpp"
 
 #include <algorithm>
+#include <lifering/detail/throw_if.hpp>
 #include <unordered_map>
 
 #include "base/check.hpp"

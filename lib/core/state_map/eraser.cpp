@@ -7,6 +7,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/eraser.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/state_map.hpp>
 #include <thread>
 

@@ -7,6 +7,7 @@
 #include <asio/post.hpp>
 #include <ctime>
 #include <future>
+#include <lifering/detail/throw_if.hpp>
 
 #include "common/service.hpp"
 #include "connection.hpp"

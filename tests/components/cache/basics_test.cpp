@@ -8,11 +8,17 @@
 namespace lifering {
 namespace {
 
-TEST_CASE(
-    "a cache node requires a started member, and on a stopped member gets work but removals fail") {
+TEST_CASE("a cache node starts its member, which takes no keys yet") {
   testing::network network;
   cluster member(network.options("a"));
-  CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
+  const cache_node node(member);
+  CHECK(member.members().size() == 1);
+  CHECK_FALSE(member.owns("key"));
+}
+
+TEST_CASE("on a stopped member, a cache's gets work but its removals fail") {
+  testing::network network;
+  cluster member(network.options("a"));
   member.start().serve();
   member.stop();
   cache_node node(member);
@@ -114,7 +120,7 @@ TEST_CASE(
   CHECK(a.values->get("key").or_throw() == "2");
   a.values->set("key", "given").or_throw();
   const auto many = b.values->get_many({"key", "absent", "broken"});
-  CHECK(many.at(0).value() == "given");
+  CHECK(many.at(0).or_throw() == "given");
   CHECK(many.at(1).error() == errc::not_found);
   CHECK(many.at(2).message() == "the database is down");
 

@@ -193,7 +193,7 @@ TEST_CASE("every call completes once, at whatever moment its member stops and is
   }
   std::this_thread::sleep_for(round * round * 20us);
   if (round % 3 == 1) members[0]->member.stop();
-  if (round % 3 == 2) members[0]->member.begin_leave();
+  if (round % 3 == 2) members[0]->member.leave([](const result<>&) {});
   for (auto& each : members)
     each.reset();
   CHECK(std::count(completions.begin(), completions.end(), 1) == std::ssize(completions));

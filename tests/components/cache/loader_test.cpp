@@ -207,7 +207,7 @@ TEST_CASE(
   held.await(0);
   auto crowd = async_get_many(world[1], {"k", "k", "k", "k"}, 60 * long_wait, asio::use_future);
   held.await(1).finish("value");
-  CHECK(crowd.get().at(3).value() == "value");
+  CHECK(crowd.get().at(3).or_throw() == "value");
 }
 
 TEST_CASE("another member takes over a load when the loading member fails") {
@@ -244,7 +244,7 @@ TEST_CASE("get_many() passes all missing keys to the batch loader in one call") 
   CHECK(values.at(50).error() == lifering::errc::canceled);
   CHECK(calls == 1);
   CHECK(loaded == 40);
-  CHECK(async_get_many(world[1], {"7", "8"}, asio::use_future).get().at(1).value() == "value 8");
+  CHECK(async_get_many(world[1], {"7", "8"}, asio::use_future).get().at(1).or_throw() == "value 8");
   CHECK(world[1].get_many({}).empty());
   CHECK(calls == 1);
 }
@@ -259,17 +259,17 @@ TEST_CASE("a loader can set each key's expiry, and can report that a key is not 
     return {number, milliseconds{key == "brief" ? 1 : 0}};
   };
   cache_world world(2, load);
-  CHECK(world[0].get("lasting").value() == "1");
+  CHECK(world[0].get("lasting").or_throw() == "1");
   for (const std::size_t index : {0U, 1U, 0U, 1U})
     CHECK(world[index].get("absent").error() == lifering::errc::not_found);
-  CHECK(world[0].get("unkept").value() == "3");
-  CHECK(world[0].get("unkept").value() == "4");
+  CHECK(world[0].get("unkept").or_throw() == "3");
+  CHECK(world[0].get("unkept").or_throw() == "4");
   CHECK(world.metric("cache_hits") == 3);
   CHECK(world.metric("cache_misses") == 4);
   CHECK(world.metric("cache_loads") == 4);
   auto& owner = world[std::stoul(world[0].owner("brief").value())];
   CHECK(holds_eventually([&] { return owner.get("brief").value_or("") == "6"; }));
-  CHECK(world[1].get("lasting").value() == "1");
+  CHECK(world[1].get("lasting").or_throw() == "1");
   CHECK(world[0].get("huge").error() == std::errc::value_too_large);
 }
 
@@ -278,12 +278,12 @@ TEST_CASE("an expiry of 0 keeps nothing, milliseconds::max() never ends, and the
   const bool is_kept = GENERATE(true, false);
   cache_world world(1, [&](const std::string&) { return std::to_string(++loads); },
                     {.expiry = is_kept ? milliseconds::max() : milliseconds{0}});
-  CHECK(world[0].get("key").value() == "1");
-  CHECK(world[0].get("key").value() == (is_kept ? "1" : "2"));
+  CHECK(world[0].get("key").or_throw() == "1");
+  CHECK(world[0].get("key").or_throw() == (is_kept ? "1" : "2"));
   world[0].set("key", {"lasting", milliseconds::max()}).or_throw();
-  CHECK(world[0].get("key").value() == "lasting");
+  CHECK(world[0].get("key").or_throw() == "lasting");
   world[0].set("key", "set").or_throw();
-  CHECK(world[0].get("key").value() == (is_kept ? "set" : "3"));
+  CHECK(world[0].get("key").or_throw() == (is_kept ? "set" : "3"));
   CHECK(detail::record::of("value", 1, milliseconds::max(), {}).served_until == detail::forever);
   CHECK(lifering::cache_options().expiry == std::chrono::hours{1});
 }
@@ -297,7 +297,7 @@ TEST_CASE("set() replaces near cache entries, and is not overwritten by a load i
   world[0].set(key, "new").or_throw();
   load.finish("old");
   CHECK(loading.get().or_throw() == "old");
-  CHECK(world[1].get(key).value() == "new");
+  CHECK(world[1].get(key).or_throw() == "new");
   async_set(world[0], key, std::nullopt, asio::use_future).get().or_throw();
   CHECK(world[1].get(key).error() == lifering::errc::not_found);
 }

@@ -91,7 +91,7 @@ class simulated_cache {
   /// Throws if a get has returned a row that had been removed before it began.
   void verify() const {
     for (const auto& each : calls) {
-      if (each->got && *each->got && std::stoi(each->got->value()) < each->oldest_allowed)
+      if (each->got && *each->got && std::stoi(each->got->or_throw()) < each->oldest_allowed)
         throw std::logic_error("a removed value was returned");
     }
   }

@@ -20,7 +20,7 @@ std::string get_on_three_hosts(simulated_cache& cache, detail::duration time) {
   cache.world.run_for(time);
   std::string text;
   for (const auto& each : calls)
-    text += !each->got ? "waits " : *each->got ? each->got->value().substr(0, 2) : "fails ";
+    text += !each->got ? "waits " : *each->got ? each->got->or_throw().substr(0, 2) : "fails ";
   return text;
 }
 
@@ -592,7 +592,7 @@ TEST_CASE(
     cache.get_many(0, keys);
     world.run_for(100ms);
     REQUIRE(all_have_values(cache));
-    REQUIRE(std::stoi(cache.calls.back()->got->value()) == round + 1);
+    REQUIRE(std::stoi(cache.calls.back()->got->or_throw()) == round + 1);
   }
 }
 
@@ -982,7 +982,7 @@ TEST_CASE("an unchanged large value is sent to each member once") {
     cache.world.run_for(150ms);
     const auto call = cache.get(other, "key");
     cache.world.run_for(150ms);
-    CHECK(call->got.value().value() == (i < 10 ? "0" : "1") + std::string(99'999, ' '));
+    CHECK(call->got.value().or_throw() == (i < 10 ? "0" : "1") + std::string(99'999, ' '));
   }
   CHECK(cache.response_bytes / cache.value_size == 2);
 }

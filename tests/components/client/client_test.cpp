@@ -514,7 +514,7 @@ TEST_CASE(
   const auto routing_of = [&](char name) {
     return lifering::routing(all.members.at(name), service);
   };
-  const auto pinned_to = routing_of('d').owner("key-7")->name == "e" ? "f" : "e";
+  const auto pinned_to = all.members.at('d').owner(service, "key-7")->name == "e" ? "f" : "e";
   REQUIRE(routing_of('d').pin("key-7", pinned_to, agent_patience));
   const auto hot = all.members.at('d').ring(service).segment("key-8");
   for (const char name : {'g', 'h'})

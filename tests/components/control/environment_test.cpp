@@ -124,7 +124,7 @@ TEST_CASE("each environment variable sets the corresponding option", "[environme
   // clang-format off
   const std::pair<variables, bool (*)(result)> rows[] = {
       {{{"PROFILE", "local"}}, [](result o) { return o.protocol == options::local().protocol && o.limits.streams_per_source == options::local().limits.streams_per_source; }},
-      {{{"PROFILE", "lan"}}, [](result o) { return o.protocol == options::lan().protocol; }},
+      {{{"PROFILE", "lan"}}, [](result o) { return o.protocol == options{}.protocol; }},
       {{{"MISSING_TIME", "7000"}, {"TOLERATED_OUTAGE", "8000"}}, [](result o) { return o.protocol.missing_time == 7s && o.protocol.tolerated_outage == 8s; }},
       {{{"WARM_UP", "9"}, {"WEIGHT", "2.5"}, {"BOOTSTRAP_EXPECT", "3"}}, [](result o) { return o.warm_up == 9s && o.weight == lifering::weight(2.5) && o.bootstrap_expect == 3; }},
       {{{"LOG", "error"}, {"LOG_FORMAT", "text"}}, [](result o) { return o.level == lifering::log_level::error; }},

@@ -9,6 +9,7 @@
 #include "base/system/descriptor.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/members.hpp"
 #include "support/own_host.hpp"
 
 namespace {
@@ -52,7 +53,7 @@ TEST_CASE("stop() responds to POST /leave and closes the control port, so the pr
   if (stops_in_listener) member.on_event([&](const lifering::end_event&) { member.stop(); });
   member.start().serve();
   auto left = std::async(std::launch::async, send_once, host, request("POST /leave"), patiently);
-  CHECK(member.wait_for_termination());
+  CHECK(member.run() == 0);
   member.stop();
   CHECK_FALSE(send_once(host, request("GET /metrics"), patiently));
   CHECK(left.get());
@@ -89,7 +90,7 @@ TEST_CASE("a member can be destroyed at any moment of any request", "[long]") {
     while (sent < round / 2)
       std::this_thread::sleep_for(100us);
     if (round % 3 == 1) member.stop();
-    if (round % 3 == 2) member.begin_leave();
+    if (round % 3 == 2) member.leave(ignore_result);
   }
 }
 

@@ -10,6 +10,7 @@
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/members.hpp"
 #include "support/own_host.hpp"
 #include "support/signals.hpp"
 #include "support/thrown_by.hpp"
@@ -37,8 +38,7 @@ options numbered(int number) {
 
 /// A member whose server responds with the member's name, and to /events with an endless stream.
 struct service {
-  explicit service(const options& settings, http_options routing = {},
-                   std::function<bool()> is_healthy = {})
+  explicit service(const options& settings, http_options routing = {}, run_options running = {})
       : member(settings) {
     server.Get("/events", [this](const httplib::Request&, httplib::Response& response) {
       response.set_chunked_content_provider("text/event-stream", [this](auto, auto& sink) {
@@ -54,10 +54,9 @@ struct service {
     routing.server = "127.0.0.1:" + std::to_string(server.bind_to_any_port("127.0.0.1"));
     routing.workers = 8;
     if (!routing.key) routing.key = [](const http_request& request) { return request.target; };
-    router.emplace(member.start(), routing);
+    router.emplace(member, routing);
     listening = std::jthread([this] { server.listen_after_bind(); });
-    serving =
-        std::async(std::launch::async, [this, is_healthy] { return router->serve(is_healthy); });
+    serving = std::async(std::launch::async, [this, running] { return member.run(running); });
   }
 
   ~service() {
@@ -72,7 +71,7 @@ struct service {
   httplib::Server server;
   std::optional<http_router> router;
   std::jthread listening;
-  std::future<result<>> serving;
+  std::future<int> serving;
 };
 
 std::string get(int port, const std::string& key) {
@@ -107,9 +106,6 @@ TEST_CASE("an HTTP router that can't listen throws, and leaves a working one alo
     return thrown_by(
         [&] { http_router(member, {.server = server, .workers = 1, .service = name}); });
   };
-  cluster unstarted(numbered(2));
-  CHECK(error_of(unstarted, "127.0.0.1:1") == errc::not_started);
-
   service running(numbered(1));
   const auto before = running.member.self().services;
   CHECK(error_of(running.member, "127.0.0.1:1") == errc::address_in_use);
@@ -137,39 +133,55 @@ TEST_CASE("requests are routed on a service ring, at the addresses of that servi
   }
 }
 
-TEST_CASE("a member takes keys only while its health check passes") {
-  enum class behavior { passes, fails, throws, blocks };
-  std::atomic check = behavior::fails;
-  std::atomic<int> calls = 0;
-  service healthy(numbered(1));
-  service checked(numbered(2), {.hang_timeout = 2s}, [&] {
-    ++calls;
-    if (check == behavior::throws) throw std::runtime_error("no database");
-    eventually([&] { return check != behavior::blocks; });
-    return check == behavior::passes;
-  });
+TEST_CASE("a member is healthy only while its check, its router and set_health() all say so") {
+  std::atomic<bool> has_database = true, is_key_function_blocked = false;
+  const auto key = [&](const http_request&) {
+    eventually([&] { return !is_key_function_blocked; });
+    return std::string();
+  };
+  service healthy(numbered(1), {.hang_timeout = 1h});
+  service checked(numbered(2), {.key = key, .hang_timeout = 1s},
+                  {.is_healthy = [&] { return has_database.load(); }});
+  std::future<std::string> blocked_request;
+  const std::function<void(bool)> set_fault[] = {
+      [&](bool is_on) { has_database = !is_on; },
+      [&](bool is_on) { monitor(checked.member).set_health(!is_on); },
+      [&](bool is_on) {
+        is_key_function_blocked = is_on;
+        if (is_on) blocked_request = std::async(std::launch::async, get, 18002, "/");
+      }};
   const auto reaches = [&](member_phase phase) {
     return eventually([&] { return checked.member.self().phase == phase; });
   };
-  REQUIRE(eventually([&] { return calls >= 3; }));
-  CHECK(checked.member.self().phase == member_phase::joining);
-  for (const behavior fault : {behavior::fails, behavior::throws, behavior::blocks}) {
-    check = behavior::passes;
-    CHECK(reaches(member_phase::serving));
-    check = fault;
+  // The two other sources report good health throughout, and must not override the fault.
+  for (const auto& set : set_fault) {
+    REQUIRE(reaches(member_phase::serving));
+    set(true);
     CHECK(reaches(member_phase::draining));
+    set(false);
   }
-  check = behavior::passes;
+  CHECK(reaches(member_phase::serving));
+}
+
+TEST_CASE("a member takes no keys until the server behind its router has responded") {
+  cluster member(numbered(1));
+  const http_router router(member, {.server = at_port(1), .workers = 1});
+  const auto status = std::async(std::launch::async, [&] { return member.run(); });
+  CHECK(eventually([&] { return member.readiness().reason.ends_with(R"(check of "http")"); }));
+  CHECK_FALSE(member.owns("key"));
+  member.stop();
 }
 
 TEST_CASE("a router closes its port when its member terminates, even if the health check blocks") {
   std::promise<void> released;
   std::atomic<bool> has_passed = false, is_blocked = false;
-  service only(numbered(1), {.hang_timeout = 1h, .shutdown_delay = 0s}, [&] {
+  const auto check = [&] {
     if (!has_passed.exchange(true)) return true;
     if (!is_blocked.exchange(true)) released.get_future().wait();
     return true;
-  });
+  };
+  service only(numbered(1), {.hang_timeout = 1h, .shutdown_delay = 0s},
+               {.is_healthy = check, .health_timeout = 1h});
   CHECK(eventually([&] { return is_blocked.load(); }));
   CHECK(get(18001, "/") == "m1");
   SECTION("after a leave") {
@@ -182,12 +194,12 @@ TEST_CASE("a router closes its port when its member terminates, even if the heal
   released.set_value();
 }
 
-TEST_CASE("when serve() has returned, a handler notices that its stream has been cut off") {
+TEST_CASE("when run() has returned, a handler notices that its stream has been cut off") {
   service only(numbered(1), {.shutdown_delay = 0s});
   httplib::Client client(own_host(), 18001);
   client.set_read_timeout(60);
   const auto response = client.Get("/events", [&](const char*, std::size_t) {
-    only.member.begin_leave();
+    only.member.leave(ignore_result);
     return true;
   });
   CHECK_FALSE(response);
@@ -237,7 +249,7 @@ TEST_CASE("destroying a router ends the requests that wait in it") {
     return std::string();
   };
   std::optional<http_router> router;
-  router.emplace(member.start(), http_options{.server = at_port(1), .workers = 1, .key = key});
+  router.emplace(member, http_options{.server = at_port(1), .workers = 1, .key = key});
   auto response = std::async(std::launch::async, get, 18001, "/");
   REQUIRE(eventually([&] { return has_arrived.load(); }));
   router.reset();

@@ -74,7 +74,7 @@ struct flawed_store final : lifering::lease_store {
       const records later = inner.get(group, {key}, timeout);
       if (!later->empty()) return inner.erase(group, key, later->front().version, timeout);
     }
-    return inner.erase(group, key, version, timeout).value() != (has == flaw::wrong_results);
+    return inner.erase(group, key, version, timeout).or_throw() != (has == flaw::wrong_results);
   }
 
   static constexpr std::chrono::microseconds round_trip{200};
@@ -153,7 +153,7 @@ TEST_CASE("the file store passes the conformance test, and leaves no old files",
     CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
     CHECK(lifering::file_lease_store(path)
               ->list(group.path().filename(), long_timeout)
-              .value()
+              .or_throw()
               .empty());
   }
   CHECK(thrown_by([] { return lifering::file_lease_store(""); }) == errc::invalid_option);

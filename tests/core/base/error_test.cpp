@@ -3,6 +3,7 @@
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/message.hpp>
 #include <lifering/cluster/options.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/error.hpp>
 #include <set>
 #include <string>

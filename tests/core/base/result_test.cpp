@@ -34,7 +34,6 @@ TEST_CASE("a successful result has a value and no error", "[base]") {
   CHECK(got.message().empty());
   got->append("s");
   CHECK(*got == "anvils");
-  CHECK(got.value() == "anvils");
   CHECK(got.or_throw() == "anvils");
   CHECK(got.value_or("nothing") == "anvils");
 }
@@ -53,11 +52,10 @@ TEST_CASE("every access to the value of a failed result throws its error", "[bas
   CHECK_THROWS_WITH(constant->size(), "too slow");
   CHECK_THROWS_WITH(constant.or_throw(), "too slow");
   CHECK_THROWS_WITH(temporary().or_throw(), "too slow");
-  CHECK_THROWS_WITH(temporary().value(), "too slow");
-  CHECK_THROWS_WITH(result<>(got).value(), "too slow");
+  CHECK_THROWS_WITH(result<>(got).or_throw(), "too slow");
   std::error_code thrown;
   try {
-    got.value();
+    got.or_throw();
   } catch (const std::system_error& error) {
     thrown = error.code();
   }
@@ -83,8 +81,7 @@ TEST_CASE("a move-only value can be moved out of a result", "[base]") {
     auto number = std::make_unique<int>(7);
     return number;
   };
-  for (const auto& taken :
-       {*seven(), seven().value(), seven().or_throw(), seven().value_or(nullptr)})
+  for (const auto& taken : {*seven(), seven().or_throw(), seven().value_or(nullptr)})
     CHECK(*taken == 7);
 }
 

@@ -21,7 +21,7 @@ lifering_test(cluster_facade
   SOURCES callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
     handoff_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
-    extension_test.cpp lifecycle_test.cpp readiness_test.cpp routing_test.cpp upgrade_test.cpp
+    extension_test.cpp lifecycle_test.cpp readiness_test.cpp routing_test.cpp run_test.cpp upgrade_test.cpp
   LINKS lifering::testing lifering::lifering lifering_usage
   WAITS)
 

@@ -74,7 +74,7 @@ TEST_CASE("a join with thirty unreachable seeds and one live seed takes less tha
     seeds.push_back(holes.back()->address());
   }
   seeds.push_back(seeds_of(good).front());
-  auto options = lifering::options::lan();
+  lifering::options options;
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
   options.placement = member_options("good").placement;

@@ -29,7 +29,7 @@ void call_everything(cluster& member) {
   static_cast<void>(watch.tombstones());
   member.on_event({});      // ignored
   messages.on_message({});  // ignored
-  CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
+  CHECK_NOTHROW(member.start());
   CHECK_NOTHROW(member.update({.weight = 1, .metadata = "from inside", .service = "from inside"}));
   CHECK_NOTHROW(member.drain());
   CHECK_NOTHROW(member.serve());
@@ -221,7 +221,7 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   std::future<lifering::result<lifering::inspection>> found;
   lifering::extension(second).inspect(first.self().address, into(found));
   CHECK(found.get()->name == "a");
-  std::future<lifering::result<lifering::leave_report>> left;
+  std::future<lifering::result<>> left;
   second.leave(into(left));
   left.wait();
   second.await_agreement(into(agreed));

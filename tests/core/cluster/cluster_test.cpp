@@ -25,7 +25,7 @@ TEST_CASE("a member without peers owns every key", "[cluster]") {
   CHECK_FALSE(alone.owner("").has_value());
   CHECK(alone.owners("key", 5).size() == 1);
   CHECK(alone.self().name == "a");
-  CHECK(alone.leave().or_throw().acknowledged == 0);
+  CHECK(alone.leave());
   CHECK_FALSE(alone.owns("key"));
 }
 
@@ -67,11 +67,9 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
   CHECK(thrown_by([&] { return member.await_agreement(); }) == errc::not_started);
   CHECK(thrown_by([&] { member.update({.weight = 2}); }) == errc::not_started);
   CHECK(thrown_by([&] { member.drain(); }) == errc::not_started);
-  CHECK(thrown_by([&] { monitor(member).set_health(true); }) == errc::not_started);
   CHECK(thrown_by([&] { return monitor(member).wait_for(1, 0ms); }) == errc::not_started);
 
   member.start().serve();
-  CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
   CHECK(thrown_by([&] { return member.join({"not a seed"}); }) == errc::invalid_seed);
   CHECK(thrown_by([&] { member.update({.weight = 2, .service = std::string(256, 's')}); }) ==
         errc::service_too_long);
@@ -153,7 +151,7 @@ TEST_CASE("a member that leaves is reported as left, and can rejoin only as a ne
     cluster goes(member_options("goes"));
     REQUIRE(start_serving(goes).join(seeds_of(stays)));
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
-    REQUIRE(goes.leave().or_throw().acknowledged == 1);
+    REQUIRE(goes.leave());
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
     const auto again = goes.join(seeds_of(stays));
     CHECK(again.error() == errc::stopped);
@@ -211,7 +209,7 @@ TEST_CASE("a paused process that was replaced by one with the same name waits af
 TEST_CASE("a leave succeeds without acks if the ports of all peers are closed", "[cluster]") {
   pair_of_members both;
   both.first.stop();
-  CHECK(both.second.leave(patience).or_throw().acknowledged == 0);
+  CHECK(both.second.leave(patience));
 }
 
 TEST_CASE("stop() on another thread cancels a leave that is waiting for an unresponsive peer",
@@ -264,7 +262,7 @@ TEST_CASE("a log sink that throws doesn't prevent a member from joining and leav
   cluster member(options);
   member.start().serve();
   CHECK(member.join(seeds_of(first)));
-  CHECK(member.leave().or_throw().acknowledged == 1);
+  CHECK(member.leave());
   member.stop();
   CHECK(lines > 1);
 }
@@ -283,7 +281,7 @@ TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "
   CHECK(other.join(seeds_of(blocked)));
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);
-  CHECK(blocked.leave().or_throw().acknowledged == 1);
+  CHECK(blocked.leave());
 }
 
 TEST_CASE(

@@ -166,7 +166,7 @@ TEST_CASE_METHOD(three_members, "an erasure waits for no listener, callback or d
   for (cluster* each : {&a, &b}) {
     messenger(*each).on_message(hang);
     REQUIRE(messenger(c).send_reliably(each->name(), "hang"));
-    each->wait_for_termination(hang).cancel();
+    each->update({}, hang);
   }
   REQUIRE(eventually([&] { return stuck == 4; }));
   CHECK(on_a.erase_on_owner(key));

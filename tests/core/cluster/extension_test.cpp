@@ -136,7 +136,7 @@ TEST_CASE("a leave reports the errors of all components, with the code of the fi
       R"(keys were lost, and timed out waiting for "slow" to complete the handoff)"));
 }
 
-TEST_CASE("a failed leave still reports how many peers acknowledged it", "[extension]") {
+TEST_CASE("a leave returns the error of a component's handoff", "[extension]") {
   lifering::component failed;
   pair_of_members both(never_failing_options("b"));
   const extension host(both.second);
@@ -144,8 +144,7 @@ TEST_CASE("a failed leave still reports how many peers acknowledged it", "[exten
   host.report(failed,
               {{.settled_in = lifering::member_phase::draining,
                 .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
-  CHECK(both.second.leave(patience).message() ==
-        "keys were lost (acknowledgments of the leave: 1)");
+  CHECK(both.second.leave(patience).message() == "keys were lost");
 }
 
 TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended", "[extension]") {

@@ -98,9 +98,6 @@ inline std::optional<lifering::problem> start_problem(lifering::cluster& member)
   return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
 }
 
-/// A callback for operations whose outcome doesn't matter to the test.
-inline constexpr auto ignore_result = [](const lifering::result<>&) {};
-
 /// A callback that fulfills a future.
 template <class Result>
 auto into(std::future<Result>& future) {

@@ -89,7 +89,6 @@ TEST_CASE("every value can be written to a stream", "[first use]") {
   CHECK(printed(control_address()).empty());
   CHECK(printed(weight(2.5)) == "2.5");
   CHECK(printed(member_phase::draining) == "draining");
-  CHECK(printed(leave_report{2}) == "{acknowledged: 2}");
   CHECK(printed(result<int>(failure(errc::busy, "try again"))) == "try again");
   CHECK(printed(event(connectivity_event{})) == "{connectivity: alone}");
   CHECK(printed(options{.control_token = "secret"}).find("secret") == std::string::npos);

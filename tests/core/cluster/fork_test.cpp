@@ -36,9 +36,7 @@ bool holds_in_child(const Rule& rule, int attempts = is_sanitized ? 3 : 1) {
 bool fails_in_child(cluster& member) {
   lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
-  member.begin_leave();  // The parent must not leave.
-  return member.wait_for_termination().error() == errc::stopped &&
-         member.wait_for_termination().message().find("fork()") != std::string::npos &&
+  return thrown_by([&] { return member.run(); }) == errc::stopped &&
          member.leave().message().find("fork()") != std::string::npos &&
          thrown_by([&] { member.start(); }) == errc::stopped &&
          member.join({"127.0.0.1:1"}).error() == errc::stopped &&

@@ -80,13 +80,13 @@ TEST_CASE("a member with a service address and a peer delays its leave so that c
   if (has_peer) start_serving(peer).join(seeds_of(leaver)).or_throw();
   REQUIRE(monitor(leaver).wait_for(has_peer ? 2 : 1, patience));
 
-  std::future<lifering::result<lifering::leave_report>> left;
+  std::future<lifering::result<>> left;
   leaver.leave(1h, into(left));
   if (has_peer && address != "none") {
     REQUIRE(eventually([&] { return peer.ring().find("leaver") == nullptr; }));
     CHECK(left.wait_for(500ms) == std::future_status::timeout);
     CHECK(find_member(peer, "leaver"));
-    leaver.begin_leave(4s);  // An earlier deadline shortens the wait, and is no error.
+    leaver.leave(4s, ignore_result);  // An earlier deadline shortens the wait, and is no error.
   }
   REQUIRE(left.wait_for(patience) == std::future_status::ready);
   CHECK(left.get());
@@ -101,7 +101,7 @@ TEST_CASE(
   cluster slow(never_failing_options("slow"));
   start_serving(slow).join(seeds_of(start_serving(leaver))).or_throw();
   REQUIRE(monitor(leaver).wait_for(2, patience));
-  std::future<lifering::result<lifering::leave_report>> left;
+  std::future<lifering::result<>> left;
   std::optional<freezer> frozen(slow);
   leaver.leave(1h, into(left));
   REQUIRE(eventually([&] { return leaver.self().phase == lifering::member_phase::draining; }));
@@ -250,12 +250,12 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
     REQUIRE(first.await_agreement(patience));
   }
   second.freeze();
-  std::future<lifering::result<lifering::leave_report>> unhurried;
+  std::future<lifering::result<>> unhurried;
   first.leave(10min, into(unhurried));
   CHECK(first.join().error() == errc::stopped);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
-  std::future<lifering::result<lifering::leave_report>> hurried;
+  std::future<lifering::result<>> hurried;
   first.leave(100ms, into(hurried));
   REQUIRE(hurried.wait_for(patience) == std::future_status::ready);
   CHECK(hurried.get().error() == errc::timed_out);
@@ -273,12 +273,10 @@ TEST_CASE(
   freezable_member second(member_options("b"), first);
   second.freeze();
   REQUIRE(seen.has(event_kind::failed, "b"));
-  CHECK(monitor(second.member).times_declared_failed() == 0);
   second.thaw();
   CHECK(second.events.has(event_kind::declared_failed, "b"));
-  CHECK(monitor(second.member).times_declared_failed() == 1);
-  CHECK(eventually([&] { return stat(second.member, "declared_failed") >= 1; }));
-  CHECK(monitor(first).times_declared_failed() == 0);
+  CHECK(eventually([&] { return stat(second.member, "declared_failed") == 1; }));
+  CHECK(stat(first, "declared_failed") == 0);
 }
 
 TEST_CASE("a peer's restart is reported by an event and by the ring diff, although no key moves",

@@ -1,9 +1,6 @@
-// How an application starts and terminates: serve_when_joined(), begin_leave() and
-// wait_for_termination().
-#include <csignal>
+// The steps of a member's life: serve_when_joined(), leave() and the end_event.
 #include <future>
 #include <lifering/testing.hpp>
-#include <new>
 
 #include "cluster/facade_support.hpp"
 #include "cluster/flapping_cluster.hpp"
@@ -30,14 +27,10 @@ lifering::options service_options(std::string name, std::vector<std::string> see
   return options;
 }
 
-/// Checks that wait_for_termination() and the end_event report the same end, once, also to late
-/// callers.
+/// Checks that the end_event reports the same end, once, also to a late listener.
 result<> check_end(cluster& member, end_cause cause) {
-  std::future<result<>> first;
-  member.wait_for_termination(into(first));
-  REQUIRE(first.wait_for(patience) == std::future_status::ready);
-  const result<> outcome = first.get();
-  member.begin_leave();
+  const result<> outcome = wait_for_end(member).outcome;
+  member.leave(ignore_result);
   member.stop();
   event_recorder late;
   const auto listener = member.on_event([&](const lifering::event& event) { late.add(event); });
@@ -47,7 +40,6 @@ result<> check_end(cluster& member, end_cause cause) {
   REQUIRE(ends.size() == 1);
   CHECK(ends[0].cause == cause);
   CHECK(ends[0].outcome.message() == outcome.message());
-  CHECK(member.wait_for_termination().error() == outcome.error());
   return outcome;
 }
 
@@ -67,7 +59,7 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
   std::optional<freezer> frozen(start_serving(seed));
   cluster member(service_options("a", seeds_of(seed)));
   std::future<result<>> serving;
-  member.start().serve_when_joined(into(serving));
+  member.serve_when_joined(into(serving));
   member.update({.metadata = "the protocol's thread has run"});
   CHECK(member.self().phase == member_phase::joining);
 
@@ -85,8 +77,8 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
     REQUIRE(eventually([&] { return member.self().phase != member_phase::joining; }));
     CHECK(member.self().phase == member_phase::draining);
   }
-  SECTION("begin_leave() during the wait ends the member without an error") {
-    member.begin_leave();
+  SECTION("leave() during the wait ends the member without an error") {
+    member.leave(ignore_result);
     CHECK(serving.get().error() == errc::stopped);
     CHECK(check_end(member, end_cause::left));
   }
@@ -103,7 +95,7 @@ TEST_CASE(
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
-  CHECK(member.start().serve_when_joined());
+  CHECK(member.serve_when_joined());
   CHECK(member.readiness());
 }
 
@@ -155,7 +147,7 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
   options.log = log.sink();
   cluster next(options);
   std::future<result<>> served;
-  next.start().serve_when_joined(into(served));
+  next.serve_when_joined(into(served));
   const std::string reason =
       "this member is waiting for its name, which is in use by the process at " +
       seeds_of(both.second).front();
@@ -202,57 +194,10 @@ TEST_CASE("a member that has joined keeps running if a seed of another cluster r
   CHECK(both.second.readiness());
 }
 
-TEST_CASE("if begin_leave() is called before start(), no peer learns of the member",
-          "[lifecycle]") {
-  event_recorder seen;
-  cluster seed(member_options("seed"));
-  seen.attach(seed);
-  cluster member(service_options("a", seeds_of(seed.start())));
-  std::future<result<>> ended;
-  member.wait_for_termination(into(ended));
-  member.begin_leave();
-  CHECK(member.start().serve_when_joined().error() == errc::stopped);
-  CHECK(ended.get());
-  CHECK(check_end(member, end_cause::left));
-  seed.stop();
-  CHECK(seen.all_of<lifering::member_event>().empty());
-}
-
-TEST_CASE("if a member never starts, stop() or its destructor completes wait_for_termination()",
-          "[lifecycle]") {
-  std::future<result<>> canceled, ended;
-  {
-    cluster member(member_options("a"));
-    member.wait_for_termination(into(canceled)).cancel();
-    CHECK(canceled.get().error() == errc::canceled);
-    member.wait_for_termination(into(ended));
-    if (GENERATE(true, false)) member.stop();
-  }
-  CHECK(ended.get().error() == errc::stopped);
-}
-
-TEST_CASE(
-    "a signal handler may call begin_leave() on a static member at any time, even after "
-    "destruction",
-    "[lifecycle]") {
-  alignas(cluster) static std::byte storage[sizeof(cluster)];
-  static std::atomic<cluster*> member;
-  for (int round = 0; round < 20; ++round) {
-    member = new (storage) cluster(service_options("a"));
-    const auto before = std::signal(SIGUSR1, [](int) { member.load()->begin_leave(); });
-    std::jthread storm([](const std::stop_token& stop) {
-      do {
-        std::raise(SIGUSR1);
-        std::this_thread::yield();
-      } while (!stop.stop_requested());
-      std::raise(SIGUSR1);  // The object has been destroyed.
-    });
-    static_cast<void>(member.load()->start().serve_when_joined());
-    if (round % 2 == 0) CHECK(member.load()->wait_for_termination());
-    member.load()->~cluster();
-    storm = {};
-    std::signal(SIGUSR1, before);
-  }
+TEST_CASE("if a member never starts, stop() still sends the end_event", "[lifecycle]") {
+  cluster member(member_options("a"));
+  member.stop();
+  CHECK(check_end(member, end_cause::stopped).error() == errc::stopped);
 }
 
 TEST_CASE(
@@ -266,12 +211,12 @@ TEST_CASE(
   cluster member(options);
   extension(member).attach(queue, "queue");
   extension(member).report(queue, lifering::component_report{});
-  start_serving(member).begin_leave(400s);
+  start_serving(member).leave(400s, ignore_result);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   member.leave(800s, ignore_result);
   member.update({.metadata = "the protocol's thread has run"});
   CHECK(queue.timeout_ms == 300'000);
-  member.begin_leave(40ms);
+  member.leave(40ms, ignore_result);
   const result<> outcome = check_end(member, end_cause::left);
   CHECK(queue.timeout_ms == 30);
   CHECK(outcome.error() == errc::timed_out);
@@ -291,7 +236,7 @@ TEST_CASE(
     extension(member).report(queue, lifering::component_report{});
     std::optional<freezer> frozen;
     if (has_unresponsive_peer) frozen.emplace(both.first);
-    member.begin_leave(480ms);
+    member.leave(480ms, ignore_result);
     REQUIRE(eventually([&] { return queue.calls == 1; }));
     std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
@@ -299,7 +244,7 @@ TEST_CASE(
                              {{.settled_in = member_phase::draining,
                                .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
     // On a busy machine our report may come too late. That attempt doesn't count.
-    return is_waiting && member.wait_for_termination().error() == errc::keys_lost ? 0s : 2s;
+    return is_waiting && wait_for_end(member).outcome.error() == errc::keys_lost ? 0s : 2s;
   }));
 }
 
@@ -319,7 +264,7 @@ TEST_CASE("a flap-damped member drains, reports the reason, and can still broadc
   lifering::messenger(all.observer()).on_message([&](const auto&) { has_arrived = true; });
   CHECK(lifering::messenger(i).broadcast("invalidate"));
   CHECK(eventually([&] { return has_arrived.load(); }));
-  i.begin_leave(10min);
+  i.leave(10min, ignore_result);
   CHECK(check_end(i, end_cause::left));
 }
 

@@ -30,7 +30,7 @@ class many_members {
  public:
   explicit many_members(const std::shared_ptr<lifering::keyring>& keys) {
     for (std::size_t i = 0; i < count; ++i) {
-      auto options = lifering::options::lan();
+      lifering::options options;
       options.name = "n" + std::to_string(i);
       options.cluster = "test";
       options.bind = "127.0.0.1:0";

@@ -98,7 +98,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   REQUIRE(
       eventually([&] { return find_member(*three.member, "member-1")->metadata.size() == 400; }));
   // Replaying the packets of a member that has left must not bring it back.
-  REQUIRE(four.member->leave().or_throw().acknowledged > 0);
+  REQUIRE(four.member->leave());
   for (auto* each : {&one, &two, &three})
     REQUIRE(each->events.has(event_kind::left, "member-4"));
   // leave() doesn't wait for the listeners of the member that leaves, whose events we count too.

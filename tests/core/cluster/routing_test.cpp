@@ -7,6 +7,7 @@
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
@@ -75,7 +76,7 @@ void pin_with_generation(cluster& requester, const std::string& key, const std::
   const std::string request = 'p' + std::to_string(generation) + ' ' + key;
   REQUIRE(messenger(requester)
               .query({"lifering.pin", request, {target}}, long_enough)
-              .value()
+              .or_throw()
               .responses.size() == 1);
 }
 
@@ -455,7 +456,7 @@ TEST_CASE(
   CHECK(a.ring("history").size() == 2);
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
   CHECK(a.ring("history").fingerprint() == a.ring().fingerprint());
-  CHECK(routing(a, "history").owner("k").value().services.at("history") == "b:2");
+  CHECK(a.owner("history", "k").value().services.at("history") == "b:2");
   CHECK(a.ring("history").claims().size() == 1);
 
   const auto last = a.ring("history").fingerprint();
@@ -476,12 +477,11 @@ TEST_CASE("a service ring that is in use reflects each change of a member", "[cl
   test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b", {{"history", "b:1"}}));
-  const routing history(a, "history");
   const auto follows = [&](const member_update& change) {
     b.update(change);
     return eventually([&] {
       const member self = b.self();
-      const auto owner = history.owner("k");
+      const auto owner = a.owner("history", "k");
       return owner && owner->services == self.services && owner->service == self.service &&
              owner->metadata == self.metadata && a.ring("history").find("b")->weight == self.weight;
     });
@@ -492,7 +492,7 @@ TEST_CASE("a service ring that is in use reflects each change of a member", "[cl
   CHECK(follows({.metadata = "new"}));
   CHECK(follows({.weight = 3}));
   b.drain();
-  CHECK(eventually([&] { return !history.owner("k"); }));
+  CHECK(eventually([&] { return !a.owner("history", "k"); }));
   b.serve();
   CHECK(follows({}));
   b.update({.services = {{"history", ""}}});

@@ -128,9 +128,7 @@ TEST_CASE("a process that loses its name has empty rings until it gets the name 
   lifering::cluster replacement(with_service("b"));
   start_serving(replacement).join(seeds_of(a), patience).or_throw();
   old.thaw();
-  REQUIRE(eventually([&] {
-    return !old.member.owner("key") && !lifering::routing(old.member, "api").owner("key");
-  }));
+  REQUIRE(eventually([&] { return !old.member.owner("key") && !old.member.owner("api", "key"); }));
   CHECK(old.member.ring("api").empty());
   replacement.leave().or_throw();
   replacement.stop();

@@ -142,17 +142,16 @@ void watch(cluster& member, std::atomic<int>& inside, std::atomic<bool>& overlap
 
 }  // namespace
 
-TEST_CASE("if two threads call start() concurrently, exactly one succeeds", "[threads]") {
+TEST_CASE("if two threads call start() concurrently, each returns with a running member",
+          "[threads]") {
   for (int round = 0; round < 50; ++round) {
     auto options = member_options("started by one of two, round " + std::to_string(round));
     options.metadata.assign(500, 'm');
     cluster member(options);
-    std::error_code first;
-    std::error_code second;
-    run_simultaneously([&] { first = thrown_by([&] { member.start(); }); },
-                       [&] { second = thrown_by([&] { member.start(); }); });
-    REQUIRE(!first != !second);
-    CHECK((first ? first : second) == errc::already_started);
+    std::atomic<int> running = 0;
+    const auto start = [&] { running += monitor(member.start()).running() ? 1 : 0; };
+    run_simultaneously(start, start);
+    CHECK(running == 2);
     CHECK(member.self().metadata == options.metadata);
   }
 }

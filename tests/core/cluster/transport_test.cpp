@@ -76,7 +76,7 @@ TEST_CASE("members join, exchange messages and detect failures over a transport 
   CHECK(one.events.has(event_kind::failed, "member-4"));
   CHECK(two.events.has(event_kind::failed, "member-4"));
 
-  CHECK(two.member->leave().or_throw().acknowledged == 1);
+  CHECK(two.member->leave());
   CHECK(one.events.has(event_kind::left, "member-2"));
   CHECK(one.member->members().size() == 1);
 }

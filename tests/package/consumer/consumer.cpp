@@ -122,10 +122,8 @@ bool a_member_joins_and_leaves() {
   lifering::cluster second(options);
   second.start().serve();
   bool has_joined = false;
-  bool leave_acknowledged = false;
-  const auto after_leave = [&](const lifering::result<lifering::leave_report>& left) {
-    leave_acknowledged = left && left->acknowledged == 1;
-  };
+  bool has_left = false;
+  const auto after_leave = [&](const lifering::result<>& left) { has_left = left.has_value(); };
   const auto after_join = [&](const lifering::result<>& joined) {
     has_joined = joined && second.members().size() == 2;
     lifering::async_leave(second, asio::bind_executor(context, after_leave));
@@ -133,7 +131,7 @@ bool a_member_joins_and_leaves() {
   lifering::async_join(second, {lifering::monitor(first).local_address().to_string()},
                        asio::bind_executor(context, after_join));
   context.run();
-  return has_joined && leave_acknowledged;
+  return has_joined && has_left;
 }
 
 bool members_join_in_memory() {

@@ -1,6 +1,7 @@
 // The public classes of <lifering/cache.hpp>, and the requests behind their asynchronous forms.
 #include <lifering/cache.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/throw_if.hpp>
 
 #include "base/option_checks.hpp"
 #include "base/threads/calls.hpp"

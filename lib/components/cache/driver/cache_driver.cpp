@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <future>
+#include <lifering/detail/throw_if.hpp>
 #include <utility>
 
 namespace lifering::cache_detail {

@@ -4,6 +4,7 @@
 #include <asio/post.hpp>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <set>
 
 #include "base/text.hpp"
@@ -27,10 +28,7 @@ constexpr int default_port_offset = 1000;
 
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
-  // Only a cluster that was never started has no port. One that has stopped is accepted, because
-  // that can happen at any moment, through no fault of the caller.
-  if (monitor(members).local_address().port == 0)
-    throw_if(problem{errc::not_started, make_error_code(errc::not_started).message()});
+  ensure_started(members);
   const service_map services = members.self().services;
   if (services.contains(settings.name) || services.contains(lease_service_prefix + settings.name)) {
     throw_if(problem{errc::name_in_use,

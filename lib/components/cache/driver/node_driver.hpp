@@ -45,7 +45,7 @@ inline unsigned shard_bits_of(const cluster& members) {
 ///   - Executed: std::errc::io_error (the store threw) and std::errc::value_too_large.
 class node_driver final : effects, component, network::listener {
  public:
-  /// The cluster must have been started and the store must be empty. Both must outlive the node.
+  /// Starts the cluster. The store must be empty. Both must outlive the node.
   node_driver(cluster& members, memory_store& entries, cache_node_options given = {},
               entry_source source = entry_source::clients);
   ~node_driver();

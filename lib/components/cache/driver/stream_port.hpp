@@ -5,6 +5,7 @@
 #include <chrono>
 #include <functional>
 #include <lifering/cluster/options.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <memory>
 #include <string>
 #include <utility>

@@ -3,6 +3,7 @@
 #include <netinet/tcp.h>
 
 #include <asio/co_spawn.hpp>
+#include <lifering/detail/throw_if.hpp>
 
 #include "net/address.hpp"
 #include "net/sockets/listening.hpp"

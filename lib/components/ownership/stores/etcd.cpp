@@ -1,5 +1,6 @@
 // A lease store in etcd, through its JSON gateway. A record is one key with the value "VERSION
 // VALUE". etcd's revisions can't serve as versions, because they repeat after a restore.
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ownership/etcd.hpp>
 
 #include "base/base64.hpp"

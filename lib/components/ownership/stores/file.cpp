@@ -10,6 +10,7 @@
 // their leases anyway.
 #include <algorithm>
 #include <filesystem>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ownership.hpp>
 #include <sstream>
 #include <thread>

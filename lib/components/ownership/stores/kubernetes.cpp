@@ -2,6 +2,7 @@
 // update comes from `resourceVersion`, and the value is an annotation.
 #include <atomic>
 #include <cstdlib>
+#include <lifering/detail/throw_if.hpp>
 #include <lifering/ownership/kubernetes.hpp>
 #include <memory>
 #include <thread>

@@ -5,6 +5,7 @@
 #include <libpq-fe.h>
 #include <poll.h>
 
+#include <lifering/detail/throw_if.hpp>
 #include <string>
 #include <string_view>
 

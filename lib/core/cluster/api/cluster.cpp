@@ -1,7 +1,6 @@
 // The functions of lifering::cluster: they check arguments, pass work to the driver, and wait.
-#include <climits>
 #include <lifering/cluster.hpp>
-#include <thread>
+#include <lifering/detail/throw_if.hpp>
 
 #include "cluster/api/request.hpp"
 #include "cluster/test_hooks.hpp"
@@ -19,14 +18,8 @@ request<result<>> join_request(cluster_driver& driver, std::vector<std::string> 
   return make_request(driver, &cluster_driver::join, std::move(seeds), clamp_timeout(timeout));
 }
 
-request<result<leave_report>> leave_request(cluster_driver& driver, milliseconds timeout) {
-  return make_request<leave_report>(driver, &cluster_driver::leave, clamp_timeout(timeout));
-}
-
-/// Prepares the operation behind cluster::wait_for_termination(), which completes when the member
-/// has left or stopped.
-request<result<>> termination_request(cluster_driver& driver) {
-  return {driver, [&driver](const auto& done) { driver.await_end(done); }};
+request<result<>> leave_request(cluster_driver& driver, milliseconds timeout) {
+  return make_request(driver, &cluster_driver::leave, clamp_timeout(timeout));
 }
 
 request<result<>> update_request(cluster_driver& driver, member_update change) {
@@ -69,12 +62,6 @@ cluster::cluster(lifering::options options, std::shared_ptr<cluster_detail::memb
     : driver_(cluster_driver::make(std::move(options), std::move(shared))) {}
 
 cluster::~cluster() {
-  // `leave_callers_` counts the calls of begin_leave() that are in progress. Adding INT_MIN makes
-  // it negative, which tells later calls to do nothing. We then wait for the calls in progress to
-  // return. Spinning is fine, because begin_leave() never blocks.
-  leave_callers_ += INT_MIN;
-  while (leave_callers_ != INT_MIN && !driver_->is_forked_child())
-    std::this_thread::yield();
   driver_->shut_down();
 }
 
@@ -101,35 +88,24 @@ pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
 }
 
 result<> cluster::serve_when_joined() {
+  ensure_started(*this);
   return make_request(*driver_, &cluster_driver::serve_when_joined).wait();
 }
 
 pending_call cluster::serve_when_joined(callback<result<>> done) {
+  ensure_started(*this);
   return make_request(*driver_, &cluster_driver::serve_when_joined).then(done);
 }
 
-void cluster::begin_leave(milliseconds timeout) noexcept {
-  if (++leave_callers_ > 0) driver_->begin_leave(timeout);
-  --leave_callers_;
-}
-
-result<> cluster::wait_for_termination() {
-  return cluster_detail::termination_request(*driver_).wait();
-}
-
-pending_call cluster::wait_for_termination(callback<result<>> done) {
-  return cluster_detail::termination_request(*driver_).then(done);
-}
-
-result<leave_report> cluster::leave(milliseconds timeout) {
+result<> cluster::leave(milliseconds timeout) {
   return cluster_detail::leave_request(*driver_, timeout).wait();
 }
 
-pending_call cluster::leave(callback<result<leave_report>> done) {
+pending_call cluster::leave(callback<result<>> done) {
   return cluster_detail::leave_request(*driver_, default_leave_timeout).then(done);
 }
 
-pending_call cluster::leave(milliseconds timeout, callback<result<leave_report>> done) {
+pending_call cluster::leave(milliseconds timeout, callback<result<>> done) {
   return cluster_detail::leave_request(*driver_, timeout).then(done);
 }
 
@@ -163,6 +139,15 @@ member_view cluster::owner(std::string_view key) const {
 
 std::vector<member> cluster::owners(std::string_view key, std::size_t n) const {
   return driver_->publisher().cluster_ring().owners(key, n);
+}
+
+member_view cluster::owner(std::string_view service, std::string_view key) const {
+  return driver_->publisher().kept_ring(service).owner(key);
+}
+
+std::vector<member> cluster::owners(std::string_view service, std::string_view key,
+                                    std::size_t n) const {
+  return driver_->publisher().kept_ring(service).owners(key, n);
 }
 
 bool cluster::owns(std::string_view key) const noexcept {

@@ -1,5 +1,6 @@
 #include <algorithm>
 #include <lifering/detail/extension.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <map>
 
 #include "cluster/api/request.hpp"
@@ -51,6 +52,11 @@ cluster_detail::request<result<inspection>> inspect_request(cluster_driver& driv
 
 }  // namespace
 
+cluster& ensure_started(cluster& member) {
+  const bool is_new = cluster_driver::of(member).not_running_error() == errc::not_started;
+  return is_new ? member.start() : member;
+}
+
 std::optional<endpoint> extension::incumbent() const {
   return cluster_driver::of(*cluster_).state().lifecycle.incumbent;
 }
@@ -91,6 +97,11 @@ unsigned extension::shard_bits(std::string_view user) const {
 
 const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexcept {
   return cluster_driver::of(*cluster_).callbacks();
+}
+
+std::vector<member> extension::owners(std::string_view service, std::string_view key,
+                                      std::size_t n) const {
+  return cluster_driver::of(*cluster_).publisher().ring_of(service)->owners(key, n);
 }
 
 std::vector<member> extension::missing() const {
@@ -190,6 +201,11 @@ void extension::detach(const component& removed) const {
 void extension::report(const component& target, std::optional<component_report> condition) const {
   cluster_driver& driver = cluster_driver::of(*cluster_);
   if (driver.components().report(target, std::move(condition))) driver.request_commit();
+}
+
+void extension::report_health(const component& target, component_health health) const {
+  cluster_driver& driver = cluster_driver::of(*cluster_);
+  if (driver.components().report_health(target, health)) driver.request_commit();
 }
 
 std::map<std::string, component_report> extension::component_reports() const {

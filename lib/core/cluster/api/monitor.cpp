@@ -54,10 +54,6 @@ std::chrono::milliseconds monitor::protocol_lag() const noexcept {
   return cluster_driver::of(*cluster_).observed().protocol_lag(cluster_detail::steady_now());
 }
 
-std::uint64_t monitor::times_declared_failed() const noexcept {
-  return cluster_driver::of(*cluster_).observed().times_declared_failed();
-}
-
 std::vector<metric> monitor::stats() const {
   std::vector<metric> all =
       to_metrics(cluster_driver::of(*cluster_).measure(), cluster_->ring(), agreement());
@@ -68,9 +64,7 @@ std::vector<metric> monitor::stats() const {
 }
 
 void monitor::set_health(bool good) const {
-  auto& driver = cluster_driver::of(*cluster_);
-  if (check_running(driver))
-    driver.post([good](cluster_driver& self) { self.report_health(good); });
+  cluster_driver::of(*cluster_).set_health(good);
 }
 
 void monitor::set_log_level(log_level level) const noexcept {

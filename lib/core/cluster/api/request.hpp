@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <chrono>
 #include <functional>
+#include <lifering/detail/throw_if.hpp>
 #include <memory>
 #include <string_view>
 #include <utility>

@@ -216,15 +216,6 @@ ring_snapshot routing::snapshot() const {
   return cluster_driver::of(*cluster_).publisher().snapshot(service_);
 }
 
-std::optional<member> routing::owner(std::string_view key) const {
-  auto first = owners(key, 1);
-  return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
-}
-
-std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
-  return cluster_driver::of(*cluster_).publisher().ring_of(service_)->owners(key, n);
-}
-
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
   // The call of ring() makes the member keep this service's ring up to date and send events for it.
   cluster_->ring(service_);

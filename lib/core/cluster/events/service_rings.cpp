@@ -1,6 +1,7 @@
 #include "cluster/events/service_rings.hpp"
 
 #include <algorithm>
+#include <lifering/detail/throw_if.hpp>
 #include <utility>
 
 #include "base/text.hpp"

@@ -43,7 +43,6 @@ struct outcome {
     } else {
       if (error) return failure(status());
       if constexpr (std::is_void_v<Value>) return {};
-      if constexpr (std::is_same_v<Value, leave_report>) return leave_report{count};
       if constexpr (std::is_same_v<Value, query_result>) return std::move(replies);
       if constexpr (std::is_same_v<Value, inspection>) return std::move(inspected);
     }

@@ -4,6 +4,7 @@
 #include <array>
 #include <filesystem>
 #include <lifering/cluster/keyring.hpp>
+#include <lifering/detail/throw_if.hpp>
 #include <system_error>
 #include <utility>
 

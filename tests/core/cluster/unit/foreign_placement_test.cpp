@@ -13,7 +13,7 @@ namespace compat = lifering::compat;
 namespace {
 
 options valid() {
-  auto result = options::lan();
+  options result;
   result.name = "10.0.0.1:80";
   result.cluster = "test";
   return result;

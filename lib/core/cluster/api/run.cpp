@@ -1,0 +1,95 @@
+// cluster::run(): a member's whole life, from its start to its exit status.
+#include <atomic>
+#include <lifering/cluster.hpp>
+#include <lifering/detail/throw_if.hpp>
+#include <optional>
+
+#include "base/option_checks.hpp"
+#include "base/run_catching.hpp"
+#include "cluster/api/health_check.hpp"
+#include "cluster/api/request.hpp"
+#include "cluster/signals.hpp"
+
+namespace lifering {
+namespace cluster_detail {
+namespace {
+
+/// Takes SIGTERM and SIGINT while it exists.
+class leave_signals final : component {
+ public:
+  explicit leave_signals(const cluster& member) : member_(member) { member_.attach(*this); }
+  ~leave_signals() override { member_.detach(*this); }
+
+  bool has_arrived() const { return watch_.has_signal(); }
+  /// Returns false if the member ends first.
+  bool wait() const { return watch_.wait(); }
+
+ private:
+  /// A framework such as Crow installs its handlers on another thread, before it listens.
+  void on_serve() override {
+    if (!has_served_.exchange(true)) watch_.take_signals();
+  }
+  void on_end() override { watch_.cancel(); }
+
+  const extension member_;
+  const signal_watch watch_;
+  std::atomic<bool> has_served_{false};
+};
+
+/// Runs a started member until it has ended, and its components have finished their requests.
+result<> serve_until_end(cluster& member, const run_options& options,
+                         const std::optional<leave_signals>& signals) {
+  cluster_driver& driver = cluster_driver::of(member);
+  std::optional<health_check> check;
+  if (!signals || !signals->has_arrived()) {
+    if (options.is_healthy) check.emplace(member, options);
+    make_request(driver, &cluster_driver::serve_when_joined).begin(nullptr);
+  }
+  // A member that has ended before we attached would never cancel the wait.
+  if (signals && !driver.has_ended() && signals->wait())
+    make_request(driver, &cluster_driver::leave, clamp_timeout(options.leave_timeout))
+        .begin(nullptr);
+  result<> outcome = driver.wait_for_end();
+  driver.components().for_each([](component& each) { each.finish_requests(); });
+  return outcome;
+}
+
+int exit_status(const result<>& outcome) {
+  if (outcome) return 0;
+  return outcome.error() == errc::timed_out || outcome.error() == errc::keys_lost ? 1 : 2;
+}
+
+}  // namespace
+}  // namespace cluster_detail
+
+std::optional<problem> run_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks checks;
+  checks.range("run_options::health_timeout", health_timeout, 1ms, 24h);
+  return checks.result();
+}
+
+int cluster::run(const run_options& settings) {
+  throw_if(settings.validate());
+  driver_->begin_run();
+  std::optional<cluster_detail::leave_signals> signals;
+  if (settings.handle_signals) signals.emplace(*this);
+
+  result<> outcome = base::run_catching([this] { ensure_started(*this); });
+  if (outcome) {
+    outcome = cluster_detail::serve_until_end(*this, settings, signals);
+  } else {
+    stop();
+  }
+
+  const int status = cluster_detail::exit_status(outcome);
+  // Runbook: "This member has terminated with status"
+  if (!outcome) {
+    driver_->log()(log_level::error, "This member has terminated with status " +
+                                         std::to_string(status) + ": " + outcome.message() + '.');
+  }
+  driver_->flush_events_and_log();
+  return status;
+}
+
+}  // namespace lifering

@@ -1,0 +1,137 @@
+// cluster::run() without signals: its status, its health check, and misuse. The signals are tested
+// with real processes, in tests/programs/run_test.py.
+#include <atomic>
+#include <future>
+
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+#include "support/log_recorder.hpp"
+
+namespace run_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::errc;
+using lifering::member_phase;
+
+lifering::options logged_to(log_recorder& log) {
+  auto options = never_failing_options("a");
+  options.health = {.bad_for = 100ms, .good_for = 100ms};
+  options.level = lifering::log_level::warning;
+  options.log = log.sink();
+  return options;
+}
+
+/// Calls run() on another thread, and stops the member if the test ends first.
+class background_run {
+ public:
+  explicit background_run(cluster& member, const lifering::run_options& settings = {})
+      : member_(member),
+        status_(std::async(std::launch::async, &cluster::run, &member, settings)) {}
+  ~background_run() { member_.stop(); }
+
+  int status() { return status_.get(); }
+
+ private:
+  cluster& member_;
+  std::future<int> status_;
+};
+
+bool reaches(const cluster& member, member_phase phase) {
+  return eventually([&] { return monitor(member).running() && member.self().phase == phase; });
+}
+
+TEST_CASE("run() returns 0 after a leave, and 2 with a log line after stop()", "[run]") {
+  log_recorder log;
+  cluster member(logged_to(log));
+  background_run run(member);
+  REQUIRE(reaches(member, member_phase::serving));
+  const bool leaves = GENERATE(true, false);
+  leaves ? member.leave().or_throw() : member.stop();
+  CHECK(run.status() == (leaves ? 0 : 2));
+  CHECK(log.contains("status 2: the cluster object was stopped") == !leaves);
+}
+
+TEST_CASE("run() returns at once if the member has already ended", "[run]") {
+  cluster member(member_options("a"));
+  const bool leaves = GENERATE(true, false);
+  leaves ? member.start().leave().or_throw() : member.stop();
+  CHECK(member.run() == (leaves ? 0 : 2));
+}
+
+TEST_CASE("if the port is in use, run() logs that and returns 2", "[run]") {
+  cluster first(member_options("first"));
+  log_recorder log;
+  auto options = logged_to(log);
+  options.bind = seeds_of(first.start()).front();
+  cluster member(options);
+  CHECK(member.run() == 2);
+  CHECK(log.contains(options.bind));
+}
+
+TEST_CASE("a second call of run() throws, and doesn't disturb the first", "[run]") {
+  cluster member(member_options("a"));
+  background_run run(member);
+  REQUIRE(reaches(member, member_phase::serving));
+  CHECK(thrown_by([&] { return member.run(); }) == errc::busy);
+  CHECK(member.leave());
+  CHECK(run.status() == 0);
+  CHECK(thrown_by([&] { return member.run(); }) == errc::stopped);
+}
+
+TEST_CASE("run() throws if a listener or a callback calls it", "[run]") {
+  std::promise<std::error_code> thrown;
+  auto error = thrown.get_future();
+  cluster member(member_options("a"));
+  const auto call_run = [&] { thrown.set_value(thrown_by([&] { return member.run(); })); };
+  if (GENERATE(true, false)) {
+    member.on_event([&](const lifering::end_event&) { call_run(); });
+    member.start().leave(ignore_result);
+  } else {
+    member.serve_when_joined([&](const lifering::result<>&) { call_run(); });
+  }
+  CHECK(error.get() == errc::would_deadlock);
+  member.stop();  // Waits for the listener.
+}
+
+TEST_CASE("run() rejects an invalid health timeout, and may then be called again", "[run]") {
+  cluster member(member_options("a"));
+  CHECK_THROWS_WITH(member.run({.health_timeout = 0s}),
+                    Catch::Matchers::ContainsSubstring("health_timeout is 0 ms"));
+  const background_run run(member);
+  CHECK(reaches(member, member_phase::serving));
+}
+
+TEST_CASE("a member takes keys only while its health check passes", "[run][long]") {
+  enum class behavior { passes, fails, throws, blocks };
+  std::atomic check = behavior::fails;
+  std::atomic<int> calls = 0;
+  const auto is_healthy = [&] {
+    ++calls;
+    if (check == behavior::throws) throw std::runtime_error("no database");
+    eventually([&] { return check != behavior::blocks; });
+    return check == behavior::passes;
+  };
+  cluster peer(never_failing_options("peer"));
+  log_recorder log;
+  auto options = logged_to(log);
+  options.seeds = seeds_of(start_serving(peer));
+  cluster member(options);
+  const background_run run(member, {.is_healthy = is_healthy, .health_timeout = 1s});
+
+  REQUIRE(eventually([&] { return calls >= 2; }));
+  CHECK(eventually([&] { return member.readiness().reason.ends_with(R"(of "is_healthy")"); }));
+  CHECK(member.self().phase == member_phase::joining);
+  CHECK(eventually([&] { return log.contains("is_healthy returned false"); }));
+  for (const behavior fault : {behavior::fails, behavior::throws, behavior::blocks}) {
+    check = behavior::passes;
+    CHECK(reaches(member, member_phase::serving));
+    check = fault;
+    CHECK(reaches(member, member_phase::draining));
+  }
+  check = behavior::passes;
+}
+
+}  // namespace
+}  // namespace run_test
