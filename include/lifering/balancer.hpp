@@ -10,27 +10,18 @@
 //     const auto ring = cluster.ring();
 //     const lifering::ring_node* target = ring.route(tenant, random_number);
 //
-// There is no coordinator. In each round, a member compares its load with that of eight peers. If
-// its load is well above theirs, it offers segments (slices of the ring) to the least busy peer.
-// That peer accepts by *claiming* them, which makes it their owner; see <lifering/ring/claims.hpp>.
+// There is no coordinator. In each round, a member compares its load with that of eight peers,
+// relative to their weights. If its load is well above theirs, it offers segments (slices of the
+// ring) to the least busy peer; see <lifering/ring/claims.hpp>.
 //
-// Guarantees:
-//   - Loads are compared relative to weights. The members that share a tenant receive equal parts
-//     of its load.
+//   - The keys of one segment move together, also in the cache and in lifering::ownership.
+//   - A pinned key never moves.
 //   - If peers have spare capacity, a shared tenant is spread across zones, and any other tenant
 //     stays in its zone.
-//   - A pinned key never moves. A member accepts no tenants while it is joining, draining,
-//     dedicated or paused, or while one of its ownership groups may not hold keys. The balancer
-//     pauses while a lease store is slow.
-//   - If a member takes over a tenant but then serves far less of its load than expected, it
-//     returns the tenant after three rounds, or about 3 s if that is longer. Unless the tenant was
-//     small, the member also backs off.
-//   - Moves are paced, so that the extra load of cold caches causes no further moves.
+//   - During a move, both members get requests for about a second, even with a `max_width` of 1.
+//   - Only the cluster ring is balanced, and not a service ring that lacks some of the members.
 //
-// Limitations: during a move, both members get requests for about a second, and `max_width` can be
-// exceeded for two rounds. Keys of one segment move together. For spikes of a few seconds, use
-// ring_table::pick(). Only the cluster ring is balanced, and not a service ring that lacks some of
-// the members.
+// Rebalancing takes about half a minute by default. For shorter spikes, use ring_table::pick().
 #pragma once
 
 #include <chrono>
@@ -77,16 +68,13 @@ struct balancer_options {
   LIFERING_API std::optional<problem> validate() const;
 };
 
-/// Balances one member's load on the cluster ring. Create at most one balancer per cluster object.
-/// The cluster must outlive the balancer.
+/// Balances one member's load. Create at most one per cluster object, which must outlive it. It is
+/// thread-safe, runs one thread, and uses 8 bytes per segment plus about 120 KB. After fork(), the
+/// child may only destroy it. The metrics and the status page show the keys of the ten hottest
+/// tenants.
 ///
-/// A segment that it moves takes its cache entries and held keys along. With lifering::ownership,
-/// leave `max_width` at 1, because only one member can hold a key. Call count() wherever
-/// ownership::enter() returns a guard.
-///
-/// It is thread-safe and runs one thread. It uses 8 bytes per segment, plus about 120 KB,
-/// regardless of the keys that you count. After fork(), the child may only destroy it. The metrics
-/// and the status page report the member's ten hottest tenants.
+/// With lifering::ownership, leave `max_width` at 1, and call count() wherever ownership::enter()
+/// returns a guard.
 class LIFERING_API balancer {
  public:
   /// Starts the member, and begins to balance. Throws as cluster::start() does;

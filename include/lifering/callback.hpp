@@ -10,8 +10,7 @@
 //     inside the call. Don't hold a lock that the callback acquires.
 //   - Otherwise it runs on the member's thread "lifering-calls", under no lock. Don't block there,
 //     since all later callbacks would wait.
-//   - A callback may make the next call. Beyond 16 nested callbacks, the next runs on that
-//     thread, so such a chain can't overflow the stack.
+//   - A callback may make the next call. Such a chain can't overflow the stack.
 //   - Destroying an object fails its pending calls with errc::stopped or errc::canceled, so make
 //     no further call then. The destructor waits for their callbacks, unless it is itself called
 //     from a callback.

@@ -62,7 +62,7 @@ struct response {
 /// must restrict access.
 class LIFERING_API handler {
  public:
-  /// Construct it before cluster::start(), or /events misses the first events. The cluster must
+  /// Construct it before the member starts, or /events misses the first events. The cluster must
   /// outlive it.
   explicit handler(cluster& member);
   ~handler();

@@ -8,9 +8,8 @@
 //
 // Either way you get a code to compare with `errc`, and a message that includes the invalid value.
 //
-//     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
-//       if (joined.error() != lifering::errc::no_seed_responded)
-//         std::cerr << joined.message() << '\n';
+//     if (const auto agreed = cluster.await_agreement(); !agreed) {
+//       if (agreed.error() != lifering::errc::stopped) std::cerr << agreed.message() << '\n';
 //     }
 #pragma once
 

@@ -171,14 +171,9 @@ class LIFERING_API ring_table {
   /// first. Returns their number, which is `out.size()` unless too few nodes are eligible, and 0
   /// for an empty key. A shorter list is a prefix of a longer one.
   ///
-  /// Nodes that claim the key's segment come first. A node that owns only pinned or claimed keys is
-  /// omitted from the lists of other keys. Replicas are spread evenly over zones: the first choice
-  /// in every zone precedes the second choice in any zone. As a result, nodes in small zones hold
-  /// more replicas. Nodes without a zone count as one zone.
-  ///
-  /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. If the
-  /// owner is removed and there are no zones, the second node of the list becomes the owner. With
-  /// zones, the new owner may come from outside the list.
+  /// Replicas are spread evenly over zones. When the owner is removed, the second node normally
+  /// becomes the owner. With zones, the new owner may come from outside the list and have no
+  /// replica.
   ///
   /// The time grows with the number of nodes (`slots`) or of points passed (`classic`, `mixed`).
   /// Allocates only to examine more than sixteen nodes.
@@ -196,13 +191,11 @@ class LIFERING_API ring_table {
   std::vector<const ring_node*> owners_at(std::uint32_t token, std::size_t n) const;
 
   /// Consistent hashing with bounded loads (Mirrokni et al. 2018). Returns the first node of
-  /// owners() that is not overloaded. Returns the owner if all are overloaded or the key is pinned,
-  /// and null if there is no owner.
+  /// owners() that is not overloaded, or owner() if there is none or the key is pinned.
   ///
   /// `load` returns a node's current load, such as its requests in progress, and `total` is the sum
   /// of all loads. With a `factor` of 1250, no node gets more than 1.25 times its share by weight,
-  /// rounded up. Aborts unless `factor` exceeds 1000. The `haproxy` placement uses HAProxy's own
-  /// formula, and ignores zones.
+  /// rounded up. Aborts unless `factor` exceeds 1000.
   const ring_node* pick(std::string_view key, node_load load, std::uint64_t total,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
@@ -382,15 +375,13 @@ struct ring_change {
   double moved_share() const noexcept { return static_cast<double>(moved) / 4294967296.0; }
 };
 
-/// A thread-safe consistent-hash ring. Changes take a lock, and readers never do. A reader sees the
-/// state before a change or after it.
+/// A thread-safe consistent-hash ring. Changes take a lock, and readers never do. A change takes
+/// time in proportion to ring_table::bytes(), so batch changes with assign(). After fork(), the
+/// child may use the ring if no change was in progress.
 ///
 /// Invalid arguments throw std::system_error, and any exception leaves the ring unchanged. An
 /// invalid node causes errc::empty_name, name_too_long, zone_too_long, invalid_claim,
 /// too_many_points, or invalid_placement if it has claims and the placement is not `slots`.
-///
-/// Adding or removing a node takes time in proportion to ring_table::bytes(), so batch changes with
-/// assign(). After fork(), the child may use the ring if no change was in progress.
 class LIFERING_API hash_ring {
  public:
   /// An empty ring with a cluster's default placement, placement_options::slots().

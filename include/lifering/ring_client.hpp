@@ -13,12 +13,6 @@
 // that member fails, it tries the next. If no member responds, the client keeps its last table, and
 // age() increases. In a partition it follows the largest side that it can reach.
 //
-// A member that is alone, or has lost most of its peers, may be on the smaller side. The client
-// therefore queries the other addresses before it uses such a member's table, which delays each
-// change by up to about a second. If the previous table came from a majority, that search also
-// waits `timeout` for each unreachable host. A drain can have that effect again while about half of
-// the members are lost, so remove lost members with `lifering force-leave`.
-//
 // The members must set `options::control` and use the default placement, `slots`, without a custom
 // hash. The table has no replicas, and lags slightly behind the cluster, so members must tolerate
 // requests for keys that have moved.

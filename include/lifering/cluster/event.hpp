@@ -4,21 +4,15 @@
 //       if (event.kind == lifering::event_kind::failed) close_connections_to(event.subject.name);
 //     });
 //
-// Ordering:
-//   - Events are delivered one at a time, and are numbered from 1 without gaps.
+// Events are delivered one at a time, and follow these rules:
 //   - The first event about a peer is `joined`. A suspicion ends with `recovered`, `failed`,
 //     `left`, or `updated` if the peer has restarted. After `failed` or `left` comes `joined`.
 //   - When a member event is delivered, ring() already includes the change, and the ring event
-//     follows. After a new ring, further changes and their events are held back for 20 ms.
-//   - Each ring event's `before` is the previous one's `after`.
-//   - Once 4096 events are queued for slow listeners, a new event is merged with the last event
-//     about the same subject. Ring events keep their rings in memory, and are merged once those
-//     take 64 MiB. The last state is always delivered.
-//   - `declared_failed` overtakes all waiting events and messages.
-//   - start() causes a ring event if this member is `serving`, then a connectivity event and a
-//     readiness event, but no `joined`. A member receives `updated` events about itself. It also
-//     receives `failed` and then `joined` if it is temporarily rejected by its peers.
-//   - The events of service rings go only to routing::on_change(), and have the number 0.
+//     follows. Each ring event's `before` is the previous one's `after`.
+//   - A member receives no `joined` about itself when it starts, but it does receive `updated`.
+//
+// Events are numbered from 1 without gaps. If 4096 events or 64 MiB of rings are queued for slow
+// listeners, events about the same subject are merged. The last state is always delivered.
 #pragma once
 
 #include <chrono>
@@ -44,11 +38,15 @@ enum class event_kind : std::uint8_t {
   left,       ///< The member has left gracefully, and its keys have moved.
   isolated,   ///< No peer responds to this member; see `options::take_all_when_isolated`.
 
-  /// The peers had declared this member failed and taken its keys.
+  /// The peers had declared this member failed and taken its keys. This event skips the queue.
   declared_failed,
 };
 
 /// A change of one member.
+///
+/// **A quick restart arrives as `updated`**, with `restarted` set. If a crashed member is back
+/// before it is declared failed, there is no `failed` or `joined` event. If you keep connections or
+/// other state for each peer, check `restarted` too.
 struct member_event {
   event_kind kind{};                           ///< What happened.
   std::uint64_t number = 0;                    ///< The event's sequence number.
@@ -101,8 +99,7 @@ struct readiness {
   friend bool operator==(const readiness&, const readiness&) = default;
 };
 
-/// cluster::readiness() has changed, or its reason has. A stuck protocol thread can't send this
-/// event, so only cluster::readiness() reports that fault.
+/// cluster::readiness() has changed, or its reason has.
 struct readiness_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When it changed.

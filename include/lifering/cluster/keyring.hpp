@@ -3,10 +3,13 @@
 //     options.keys = std::make_shared<lifering::keyring>();
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
 //
-// Traffic between members is then encrypted and authenticated, and replays are rejected. Gossip
-// uses XChaCha20-Poly1305. The cache uses ChaCha20-Poly1305, with separate keys for each
-// connection. The cluster id and `options::control` stay unencrypted. All members share the key, so
-// anyone who has it can impersonate any member.
+// Gossip, messages and the cache's traffic are then encrypted and authenticated, and replays are
+// rejected. Gossip and messages use XChaCha20-Poly1305, and the cache uses ChaCha20-Poly1305. All
+// members share the key, so anyone who has it can impersonate any member.
+//
+// **These keys don't protect your application's requests.** The HTTP router forwards them
+// unencrypted, so use a private network or a service mesh. The gRPC router encrypts them only if
+// you pass it TLS credentials. The cluster id and `options::control` stay unencrypted too.
 #pragma once
 
 #include <cstddef>
@@ -44,17 +47,11 @@ LIFERING_API std::string_view to_string(encryption_mode mode) noexcept;
 LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept;
 
 /// A member's encryption keys and mode, for `options::keys`. The first, *primary* key encrypts, and
-/// all keys decrypt. It is thread-safe. To rotate: add() the new key on every member, then use() it
-/// everywhere, then remove() the old one.
+/// all keys decrypt. To rotate, add() the new key on every member, then use() it everywhere, and
+/// then remove() the old one. A change applies within about a second.
 ///
-/// For gossip, a change applies from the next packet on. The cache closes the affected connections
-/// within about a second, and reconnects.
-///
-/// Keys are kept out of core dumps and, where possible, swap, and are wiped after use. Messages
-/// show only a key's id, 16 hexadecimal digits of its hash.
-///
-/// Functions without a `result` throw errc::invalid_option for a wrong argument, and change
-/// nothing.
+/// It is thread-safe. Keys are kept out of logs, core dumps and, where possible, swap. Functions
+/// without a `result` throw errc::invalid_option for a wrong argument, and change nothing.
 class LIFERING_API keyring {
  public:
   /// The maximum number of encryption keys in a keyring.
@@ -81,7 +78,8 @@ class LIFERING_API keyring {
   /// The current mode.
   encryption_mode mode() const;
 
-  /// The ids of all keys, beginning with that of the primary key.
+  /// The ids of all keys, beginning with that of the primary key. An id is 16 hexadecimal digits of
+  /// the key's hash.
   std::vector<std::string> ids() const;
 
   /// Adds a file's encryption keys, one on each line. Empty lines, lines that begin with `#`, and

@@ -29,13 +29,13 @@ enum class member_state : std::uint8_t {
   alive,    ///< It responds to probes, directly or through another member.
   suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
   failed,  ///< It was declared failed. It rejoins automatically if it was only slow or partitioned.
-  left,    ///< It has called leave(), or was forced to leave by monitor::force_leave().
+  left,    ///< It has left gracefully, or was forced to leave by monitor::force_leave().
 };
 
 /// Whether a member takes keys. Each member sets its own phase.
 enum class member_phase : std::uint8_t {
   serving,   ///< It owns its share of the keys.
-  joining,   ///< It is warming up, and owns no keys until it calls serve().
+  joining,   ///< It is starting, and owns no keys yet.
   draining,  ///< It has released its keys, for example before it leaves, but still responds.
 };
 
@@ -64,8 +64,7 @@ struct member {
 
   /// Identifies one run of the member's process: after a restart, the epoch is greater. An equal
   /// epoch proves that the process has not restarted. The epoch can also increase without a
-  /// restart: if the peers remember another process with this name, which usually shows at the
-  /// join, when the member wins a name conflict, or after monitor::force_leave().
+  /// restart, for example after a name conflict.
   std::uint64_t epoch = 0;
 
   /// SWIM's incarnation number, which peers use to order updates about the member. The member

@@ -43,8 +43,7 @@ struct question {
   std::vector<std::string> to{};
 };
 
-/// A question as a listener receives it. Retransmissions are filtered out, unless 256 other
-/// questions arrive in between.
+/// A question as a listener receives it. In rare cases it arrives twice.
 struct incoming_query {
   std::string from;     ///< The name of the sending member.
   std::string topic;    ///< The topic of the question.

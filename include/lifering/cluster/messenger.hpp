@@ -36,18 +36,12 @@ class LIFERING_API messenger {
   /// encrypted.
   result<> send(std::string_view to, std::string payload) const;
 
-  /// Gossips a message to all peers. Waits only until the message is queued. Outside a partition,
-  /// each running peer receives it once, usually within a second. A member does not receive
-  /// broadcasts that were sent before it started. The payload must fit into `limits.datagram` with
-  /// about 400 bytes of overhead, the sender's name, and 130 more bytes if encrypted.
+  /// Gossips a message to all peers, and waits only until it is queued. Each peer normally receives
+  /// it once, within a second, but a partition or the sender's exit can lose it. Broadcasts are
+  /// designed for about ten messages per second in the whole cluster. With default limits, the
+  /// payload and the sender's name may take about 1,000 bytes, or 870 if encrypted.
   ///
-  /// Broadcasts are designed for about ten messages per second in the whole cluster. A member that
-  /// fails to fetch a broadcast counts it in the metric `broadcasts_missed`. That can happen to
-  /// a burst whose sender leaves or crashes within the next seconds. A broadcast that a restarted
-  /// member sends before it has joined can be lost without being counted.
-  ///
-  /// Errors: busy if this member has sent 256 broadcasts within the last 20 probe intervals (10 s
-  /// by default). The message was not sent, and can be retried.
+  /// Errors: busy after 256 broadcasts within 20 probe intervals. You may then retry.
   result<> broadcast(std::string payload) const;
   pending_call broadcast(std::string payload, callback<result<>> done) const;
 
@@ -55,8 +49,7 @@ class LIFERING_API messenger {
   /// still have arrived (see may_have_taken_effect()), but never twice.
   ///
   /// Errors: not_listening; unreachable; timed_out after `protocol.stream_timeout`; busy if the
-  /// receiver's queue is full, or if too many messages are in flight. The messages to one peer may
-  /// use at most a third of `limits.streams`.
+  /// receiver's queue is full, or if too many messages are in flight.
   result<> send_reliably(std::string_view to, std::string payload) const;
   pending_call send_reliably(std::string_view to, std::string payload,
                              callback<result<>> done) const;

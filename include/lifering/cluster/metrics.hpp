@@ -16,9 +16,7 @@
 
 namespace lifering {
 
-/// One counter or gauge of monitor::stats().
-///
-/// The metric `dropped` counts rejected input by the label `reason`:
+/// One counter or gauge of monitor::stats(). The metric `dropped` has these values of `reason`:
 ///   - foreign traffic: `not_ours` (another protocol), `wrong_cluster`, and for addresses outside
 ///     `options::allow`, `not_allowed` and `member_not_allowed`;
 ///   - broken packets: `malformed`, `over_limit` (a field is too long), `too_large` (beyond

@@ -83,15 +83,12 @@ class LIFERING_API monitor {
 
   // Failures.
 
-  /// Counts a routed call in the metric `routed_calls`. Gossip can't tell whether your service's
-  /// port works, so call this once for each call if you forward calls yourself. The routers do.
+  /// Counts a routed call in the metric `routed_calls`. If you forward calls yourself, call this
+  /// once for each, because gossip can't tell whether your service's port works.
   ///
-  /// With `failed`, pass `peer` only if you can't reach that member, and describe the cause in
-  /// `error`, of which 256 bytes are kept. `lifering status` and the log then report the fault. It
-  /// ends when you pass the same peer with another outcome, when the peer is gone or has restarted,
-  /// or a minute after the last failure. It affects neither the ring nor readiness.
-  ///
-  /// May be called at any time. Takes a lock only if `peer` is set. An unknown peer is ignored.
+  /// With `failed`, pass `peer` only if you can't reach that member, and the cause in `error`.
+  /// `lifering status` then reports the fault for a minute, or until you pass that peer with
+  /// another outcome. The ring and readiness are not affected. Takes a lock only if `peer` is set.
   void report_call(call_outcome outcome, std::string_view peer = {},
                    std::string_view error = {}) const;
 
@@ -99,14 +96,11 @@ class LIFERING_API monitor {
   /// suspected only if it doesn't respond. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
-  /// Force-leave: tells the cluster that a failed member won't return, so that it counts as having
-  /// left. Peers that can still reach the member keep it, and if it is still running, it rejoins
-  /// through a seed when the network heals. Waits until tombstones() shows the change. A peer that
-  /// has not yet declared the member failed may take minutes to learn of it.
+  /// Tells the cluster that a failed member won't return, so that it counts as having left. This
+  /// doesn't stop the member: if it is still running, it rejoins when the network heals. Waits
+  /// until tombstones() shows the change.
   ///
-  /// An isolated member declares no failures, so it also accepts the name of a suspect.
-  ///
-  /// Errors: unknown_member for any other name.
+  /// Errors: unknown_member if no member of this name has failed.
   result<> force_leave(std::string_view name) const;
   pending_call force_leave(std::string_view name, callback<result<>> done) const;
 

@@ -42,16 +42,9 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// One ring of a cluster object, which must outlive this cheap reference. It follows the rules of
 /// `cluster` for threads and errors.
 ///
-/// Pins and dedicated members apply to all rings and components, whichever `routing` object sets
-/// them. A pin is stored only by the member to which the key is pinned. It has no effect while that
-/// member is drained or failed, or on the ring of a service that the member doesn't offer. It is
-/// lost when the member's process exits, unless the member sets `options::pins_file`. The latest
-/// pin of a key wins.
-///
-/// pin(), unpin() and dedicate() work from any member, and wait until its ring shows the change;
-/// cluster::await_agreement() waits for the peers. They can fail with unknown_member;
-/// invalid_placement unless the placement is `slots`; or timed_out, after which the change may
-/// still take effect.
+/// pin(), unpin() and dedicate() work from any member, apply to all rings and components, and wait
+/// until this member's ring shows the change. They can fail with unknown_member; invalid_placement
+/// unless the placement is `slots`; or timed_out, after which the change may still take effect.
 class LIFERING_API routing {
  public:
   /// Refers to that service ring, or to the cluster ring if `service` is empty.
@@ -74,8 +67,9 @@ class LIFERING_API routing {
 
   // Pins.
 
-  /// Makes a member the owner of a key, and of the other keys in the same segment of the ring. This
-  /// replaces an earlier pin of the key.
+  /// Makes a member the owner of a key, and of the other keys in its segment, while that member
+  /// takes keys. This replaces an earlier pin of the key. The pin is lost when that member's
+  /// process exits, unless it sets `options::pins_file`.
   ///
   /// Errors: pin_conflict if another key of the segment is pinned elsewhere, or a concurrent change
   /// wins; too_many_claims; empty_key; invalid_claim if the key is too long.
@@ -85,11 +79,8 @@ class LIFERING_API routing {
   pending_call pin(std::string_view key, std::string_view member, std::chrono::milliseconds timeout,
                    callback<result<>> done) const;
 
-  /// Removes a key's pin, if it has one. Errors: unreachable if the key is pinned to a failed
-  /// member, because only that member stores the pin and would bring it back when it returns.
-  ///
-  /// If that member has left, as during a graceful restart, the call succeeds without effect. The
-  /// member restores the pin from its `options::pins_file`, so unpin the key after the restart.
+  /// Removes a key's pin, if it has one. Only the member to which the key is pinned stores the pin,
+  /// so call this while that member is running. Errors: unreachable if that member has failed.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
   pending_call unpin(std::string_view key, callback<result<>> done) const;
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,

@@ -2,8 +2,9 @@
 // tcp_transport() to run without UDP, or to your own implementation of `transport`, for example
 // for TLS, QUIC or an in-process bus. All members of a cluster must use the same kind of transport.
 //
-// A transport only moves bytes. The library does the framing and encryption. It applies its
-// deadlines, limits and allow list to each datagram and stream that the transport passes to it.
+// A transport only moves bytes. The library does the framing and encryption, and applies its
+// deadlines, limits and allow list. The HTTP and gRPC routers don't use the transport, so it
+// doesn't protect the requests that they forward.
 //
 // If your protocol is connection-oriented, implement only streams, and set
 // `transport_traits::carries_datagrams` to false. The library then sends its datagrams over a pool
@@ -65,19 +66,12 @@ class LIFERING_API transport_stream {
   /// reach the peer.
   virtual void close() = 0;
 
-  /// Called before close() if the stream ends, fails with any error, or times out. If either end
-  /// rejected the connection, return the reason, such as "certificate has expired". Otherwise,
-  /// return an empty string. The library uses the reason only for the gossip port's short-lived
-  /// streams, and not for pooled connections or the streams of another_port().
+  /// Called before close() if the stream ends, fails or times out. If either end rejected the
+  /// connection, return the reason, such as "certificate has expired", and otherwise an empty
+  /// string. The library logs the reason, and a join fails with errc::wrong_transport.
   ///
   /// The library does not send the reason to the peer, so your protocol must tell the connecting
-  /// member that it was rejected. Otherwise, the connecting member treats the seed as unresponsive.
-  ///
-  /// The library logs the reason, and `lifering why` shows it. If a seed's stream is rejected
-  /// during a join, the join fails with errc::wrong_transport and the reason in its message. The
-  /// joining member is then unready until a seed admits it. If the member is waiting in
-  /// cluster::serve_when_joined(), it leaves instead. A member that is already ready stays ready if
-  /// a background retry is rejected.
+  /// member that it was rejected. Otherwise, that member treats the seed as unresponsive.
   virtual std::string rejection() const { return {}; }
 };
 
@@ -99,10 +93,8 @@ struct transport_traits {
 
 /// Carries the datagrams and streams of one cluster object. Each member requires its own instance.
 ///
-/// Use the same kind of transport on all members. A process with a different transport may be
-/// unable to read the rejection that your members send. It then treats your members as unresponsive
-/// seeds, and becomes ready as a cluster of one. To prevent this, set
-/// `options::serve_alone = false` on that process.
+/// A process with a different transport may take your members for unresponsive seeds, and serve all
+/// keys alone. To prevent this, set `options::serve_alone` to false.
 class LIFERING_API transport {
  public:
   /// The callbacks by which a transport reports to the library. Calls after close() are ignored.
@@ -159,19 +151,13 @@ class LIFERING_API transport {
   /// datagrams sends them now.
   virtual void flush() {}
 
-  /// Opens a stream to the member at `to`. Call `done` as soon as the peer's host has accepted the
-  /// connection, before any handshake that requires the peer's process. The library relies on this
-  /// to tell a hung process from an unreachable host.
+  /// Opens an independent stream to the member at `to`. Call `done` as soon as the peer's host has
+  /// accepted the connection, before any handshake, so that the library can tell a hung process
+  /// from an unreachable host. The library can't cancel the attempt, so abandon it after a timeout,
+  /// such as 10 s.
   ///
-  /// Report a closed port with an error that equals std::errc::connection_refused. The library
-  /// never interprets an error as a rejection by the peer. To report a rejection, return a stream
+  /// Report a closed port as std::errc::connection_refused. To report a rejection, return a stream
   /// that fails its first read or write; see transport_stream::rejection().
-  ///
-  /// The library cannot cancel the attempt, so abandon it after a timeout, such as 10 s. If the
-  /// stream opens after the library's own deadline, the library closes it.
-  ///
-  /// Each stream must be independent of the others. When a ping gets no ack, the library retries it
-  /// on a new stream, which bypasses a stalled connection.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
   /// Creates a transport for another port of the same member. Each cache_node calls this from its
@@ -188,22 +174,14 @@ class LIFERING_API transport {
   virtual void close() = 0;
 };
 
-/// Experimental. The transport for networks that block UDP, and for service meshes. It uses only
-/// the TCP side of `options::bind`, and has been measured with up to 100 members.
+/// Experimental. The transport for networks that block UDP, and for service meshes. It has been
+/// measured with up to 100 members.
 ///
 ///     options.transport = lifering::tcp_transport();    // or LIFERING_TRANSPORT=tcp
 ///
-/// A member uses two file descriptors for each peer, up to a total of 512, in addition to
-/// `limits.streams`. Retries of slow connection attempts can briefly use 192 more descriptors. The
-/// transport does not encrypt traffic, so use `options::keys` or the mesh's TLS.
-///
-/// A member with this transport and a member with the default transport reject each other with
-/// errc::wrong_transport. The member that has served for less time then reports that it is not
-/// ready.
-///
-/// Thread-safe. Every call returns the same stateless object, which any number of members may
-/// share. The object only tells the member to use its built-in TCP sockets, so you cannot wrap it
-/// in another transport. Calling its open() returns errc::invalid_option.
+/// It does not encrypt, so use `options::keys` or the mesh's TLS. In addition to `limits.streams`,
+/// a member uses two file descriptors for each peer, up to a total of about 700. Members may share
+/// the returned object, but you can't wrap it in another transport. Thread-safe.
 LIFERING_API std::shared_ptr<transport> tcp_transport();
 
 }  // namespace lifering

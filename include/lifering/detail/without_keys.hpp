@@ -10,9 +10,9 @@ namespace lifering::detail {
 
 /// Replaces everything that looks like an encryption key with "<secret>". Use it for a message that
 /// quotes an argument, where somebody may have given a key instead of a path. A run of 24 or more
-/// base64 characters counts as a key in three cases, which ordinary paths don't meet: (1) it has 8
-/// capitals; (2) it has a key's length and ends in `=`; (3) it has 24 characters in a row without a
-/// slash, not all of them small letters.
+/// base64 characters counts as a key in three cases: (1) it has 8 capitals; (2) it has a key's
+/// length and ends in `=`; (3) it has 24 characters in a row without a slash, not all of them small
+/// letters.
 inline std::string without_keys(std::string text) {
   constexpr std::string_view base64 =
       "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

@@ -11,10 +11,8 @@ namespace lifering {
 /// The settings of a grpc_router. Members may have different settings, except for `service`.
 struct grpc_options {
   /// The arguments of each channel to a member. Unless you set them, a channel accepts responses of
-  /// any size, and retries a refused connection at least once a second. It gives up a connection
-  /// that takes 5 s to open, or whose data is unacknowledged for 5 s. While a call is waiting, it
-  /// sends a keepalive ping every six minutes, which a server's default ping policy permits.
-  /// It ignores variables such as `https_proxy`, unless you set GRPC_ARG_ENABLE_HTTP_PROXY to 1.
+  /// any size, ignores variables such as `https_proxy`, and gives up an unresponsive connection
+  /// after 5 s.
   grpc::ChannelArguments channel_arguments{};
 
   /// If empty, keys are routed on the cluster ring, and member::service is the gRPC address. If
@@ -24,11 +22,7 @@ struct grpc_options {
 
   /// How long after its arrival a call may wait for an owner that this member can reach. The call
   /// then fails with UNAVAILABLE. The default is enough for a failed member's keys to move. It
-  /// doesn't limit how long the owner may take to respond, unless this member is isolated and
-  /// therefore can't detect the owner's failure. A forwarded call or stream fails with UNAVAILABLE
-  /// after it has spent this time in such an isolation.
-  ///
-  /// Once a member has been unreachable for this time, calls for its keys fail without waiting.
+  /// doesn't limit how long a reachable owner may take to respond.
   std::chrono::milliseconds routing_timeout{15000};
 
   /// How long a member that has left may take to complete its calls. After this time,

@@ -72,15 +72,13 @@ class guarded_reactor final : public unary_reactor<Request, Response> {
 
 }  // namespace grpc_detail
 
-/// Executes a unary call of the callback API on the member that holds its key in `keys`, which
-/// must outlive the gRPC server. Returns the reactor that your method
-/// must return. Never blocks. While a key moves, the call can be forwarded up to four times, as
-/// ownership::enter() requires.
+/// Executes a unary call of the callback API on the member that holds its key in `keys`, which must
+/// outlive the gRPC server. Never blocks. Your method must return the result.
 ///
-/// On the holder, the router calls `handler(const tenure&, std::function<void(grpc::Status)>
-/// done)` under a guard for the key. The handler must be copyable, and must neither block nor
-/// throw. It must call `done` once, on any thread, and must not use the call afterwards. If the
-/// guard has become invalid by then, the call counts as one whose owner has failed.
+/// The holder calls `handler(const tenure&, std::function<void(grpc::Status)> done)` under a guard.
+/// The handler must be copyable, and must neither block nor throw. It must call `done` once, on any
+/// thread, and must not use the call afterwards. If the guard has become invalid by then, the call
+/// counts as one whose owner has failed.
 template <class Request, class Response, class Handler>
 [[nodiscard]] grpc::ServerUnaryReactor* grpc_dispatch(
     grpc_router& router, ownership& keys, grpc::CallbackServerContext* context,

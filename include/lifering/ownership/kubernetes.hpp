@@ -32,15 +32,12 @@ struct kubernetes_options {
 };
 
 /// Creates a thread-safe store that keeps each record in a Lease object. To list these objects, run
-/// `kubectl get leases -l lifering/group`.
+/// `kubectl get leases -l lifering/group`. Throws errc::invalid_option if no server or namespace is
+/// known.
 ///
-/// An idle member makes nine requests per lease duration, so give large clusters a longer lease.
-/// After status 429 the store obeys `Retry-After`, and leases may expire meanwhile. On a busy
-/// control plane, add a FlowSchema with the priority level `leader-election`.
-///
-/// Throws errc::invalid_option if no server or namespace is known. A missing permission is reported
-/// in the log and by `lifering status` when it is first needed, which for `delete` may be after a
-/// crash.
+/// An idle member makes nine requests per lease duration, so give large clusters a longer lease. On
+/// a busy control plane, add a FlowSchema with the priority level `leader-election`, or throttling
+/// can make leases expire.
 LIFERING_API std::shared_ptr<lease_store> kubernetes_lease_store(kubernetes_options settings = {});
 
 }  // namespace lifering

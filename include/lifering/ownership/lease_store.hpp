@@ -38,31 +38,23 @@ struct lease_record {
 };
 
 /// Keeps small records, and changes them by compare-and-swap. It needs no clock, expiry or
-/// notifications.
+/// notifications. Each group has separate records, and a group's name has the syntax of a record
+/// name.
 ///
-/// Groups. Each ownership group has its own records, under a name with the syntax of a record name.
-/// It has one record for each member, and the group record "head", which you may delete once all
-/// members have left.
-///
-/// Consistency. Every call must be linearizable. Don't read from a cache or a lagging replica, and
-/// don't acknowledge a write that a restart or failover could undo.
-///
-/// Errors. Return the value, or `failure(code, message)` with any code; an exception counts as
-/// an error too. The message is logged, so keep passwords out. A failed write or erase may still
-/// take effect later, if its condition then holds. Don't retry it.
-///
-/// Time. A call may block, and should return within `timeout`, which is at least a second. An idle
-/// member calls write() and get() three times each per lease duration. While shards move, it calls
-/// list() up to 100 times a second.
-///
-/// Threads. An `ownership` object makes one call at a time. A store that is shared by several
-/// objects must be thread-safe.
+///   - **Every call must be linearizable.** Don't read from a cache or a lagging replica, and don't
+///     acknowledge a write that a restart or failover could undo.
+///   - Report an error with `failure(code, message)` or an exception. The message is logged, so
+///     keep passwords out. A failed write or erase may still take effect later. Don't retry it.
+///   - A call may block, and should return within `timeout`, which is at least a second.
+///   - An `ownership` object makes one call at a time. A store that several objects share must be
+///     thread-safe.
 class LIFERING_API lease_store {
  public:
   /// Closes the store's connection.
   virtual ~lease_store() = default;
 
-  /// Returns all records of the group as they were at one moment, in any order.
+  /// Returns all records of the group as they were at one moment, in any order. While shards move,
+  /// a member calls this up to 100 times a second.
   virtual result<std::vector<lease_record>> list(const std::string& group,
                                                  std::chrono::milliseconds timeout) = 0;
 

@@ -1,6 +1,17 @@
 // PostgreSQL as the lease store of lifering::ownership. Link lifering::postgres, which needs libpq.
 //
 //     lifering::ownership keys(cluster, lifering::postgres_lease_store("host=db"), handlers);
+//
+// The server must be PostgreSQL 13 or later. **Use synchronous replication if it can fail over.**
+// An asynchronous replica can undo acknowledged writes; see <lifering/ownership.hpp>. PgBouncer
+// works, also in transaction mode. Give the leases a separate pool, so that renewals don't wait
+// behind slow queries.
+//
+// The table is created if it doesn't exist. If the role lacks that privilege, create it yourself,
+// and grant SELECT, INSERT, UPDATE and DELETE on it:
+//
+//     CREATE TABLE lifering_leases (lease_group text, key text, version text NOT NULL,
+//                                   value text NOT NULL, PRIMARY KEY (lease_group, key));
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -10,21 +21,9 @@
 
 namespace lifering {
 
-/// Creates a store that keeps leases in one table of PostgreSQL 13 or later. It is thread-safe.
-///
-/// `connection` is a libpq connection string or URI. If it lists several hosts, the store uses the
-/// first one that responds and accepts writes. `connect_timeout` has no effect. To rotate the
-/// password without a restart, use `passfile=PATH`, which is read for every new connection.
-///
-/// PgBouncer works, also in transaction mode. Give the leases their own pool, so that renewals
-/// don't wait behind slow queries. A failover to an asynchronous replica can undo acknowledged
-/// writes; see <lifering/ownership.hpp>.
-///
-/// The table is created if it doesn't exist. If the role lacks that privilege, create it yourself,
-/// and grant SELECT, INSERT, UPDATE and DELETE on it:
-///
-///     CREATE TABLE lifering_leases (lease_group text, key text, version text NOT NULL,
-///                                   value text NOT NULL, PRIMARY KEY (lease_group, key));
+/// Creates a thread-safe store that keeps leases in one table. `connection` is a libpq connection
+/// string or URI. If it lists several hosts, the store uses the first one that responds and accepts
+/// writes. To rotate the password without a restart, use `passfile=PATH`.
 ///
 /// Throws errc::invalid_option if `connection` is malformed, or `table` is not `[schema.]name` in
 /// a-z, 0-9 and '_'.

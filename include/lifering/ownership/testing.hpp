@@ -50,19 +50,14 @@ class LIFERING_API memory_lease_store final : public lease_store {
   std::shared_ptr<connection> connection_;
 };
 
-/// Tests a store against the rules of lease_store, and returns a message for each violated rule.
-/// `connect` must return a new client of the same store. The test makes about 3000 calls on four
-/// threads, and erases its records afterwards.
+/// Tests a store against the rules of lease_store, and returns a message for each violated rule. It
+/// makes about 3000 calls on four threads, and erases its records afterwards. `connect` must return
+/// a new client of the same store. To test timeouts too, pass `freeze`: `freeze(true)` must make
+/// the server unresponsive, as SIGSTOP does, and `freeze(false)` must resume it.
 ///
-/// To test timeouts too, pass `freeze`: `freeze(true)` must make the server unresponsive, as
-/// SIGSTOP does, and `freeze(false)` must resume it.
-///
-/// Run it repeatedly on the real server. It can't detect:
-///   - writes that a crash or failover undoes;
-///   - versions that repeat after a restart or restore;
-///   - records that expire later;
-///   - reads from a replica that happens not to lag;
-///   - a write that the client retries, and then reports as rejected.
+/// Run it repeatedly on the real server. Passing doesn't prove that the store is safe. Check
+/// yourself that no crash, failover or restore undoes a write or repeats a version, that records
+/// never expire, that reads never go to a replica, and that the client never retries a write.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
     const std::function<std::shared_ptr<lease_store>()>& connect,
     const std::function<void(bool is_frozen)>& freeze = {});
