@@ -39,6 +39,14 @@ class Hangs(Cluster):
         self.assertEqual(waiting.response(), (200, "m2"))
         eventually(lambda: self.call("POST /") == (200, "m2"))
 
+    def test_a_stuck_pool_is_noticed_even_if_each_of_its_keys_holds_several_workers(self):
+        self.start(1)
+        first, second = self.start(1, WORKERS=16, HANG_TIMEOUT_MS=None)
+        self.script = self.hold
+        for key in self.keys_of(second, 3) * 6:
+            self.begin("POST /held", key=key)
+        self.await_ring([first])
+
     def test_a_member_whose_key_function_hangs_loses_its_keys_until_it_returns(self):
         first, second = self.start(HANG_TIMEOUT_MS=None)
         second.process.send_signal(signal.SIGUSR1)
@@ -75,6 +83,16 @@ class Hangs(Cluster):
 
 
 class NoHangs(Cluster):
+    def test_two_tenants_with_slow_requests_are_no_hang(self):
+        self.start(1, **BLOCKING)
+        members = self.start(1, **{**BLOCKING, "WORKERS": 8})
+        for member in members:
+            for key in self.keys_of(member, 2) * 4:
+                self.begin("POST /count?ms=60000", key=key)
+        time.sleep(LONGER_THAN_A_HANG)
+        for member in members:
+            self.assertNotIn("does not respond", member.log())
+
     def test_a_busy_tenant_slow_uploads_and_quiet_streams_are_no_hang(self):
         def stream(request):
             if len(self.seen) == 2:  # Both workers are taken, so a probe waits too.
