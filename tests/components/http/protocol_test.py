@@ -40,6 +40,11 @@ class Headers(Cluster):
             self.call(f"GET {target}")
         self.assertEqual(self.paths(), ["/key-in-body", "/key-in-body", "/", "/?a=/b", "//a?b"])
 
+    def test_a_status_line_needs_no_reason_phrase(self):
+        self.start(SERVER=self.server("server", lambda request: request.send("HTTP/1.1 103||HTTP/1.1 201|Content-Length: 2||ok")).address)
+        for member in self.members:  # They are ready, so their probes have succeeded too.
+            self.assertEqual(self.call("POST /", key=member.key), (201, "ok"))
+
     def test_heads_and_keys_have_the_same_limits_on_every_member(self):
         for key in [member.key for member in self.start()]:
             room = 16384 - len(crlf(self.head("GET /", "X: |", key)))

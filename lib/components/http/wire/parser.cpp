@@ -90,7 +90,7 @@ class beast_parser final : public parser, beast::http::basic_parser<IsRequest> {
       if (error || end == bytes.npos) break;
       const std::string_view line = bytes.substr(next_line_, head_size_ - next_line_);
       if (line == "\r\n") {
-        put(bytes.substr(0, head_size_));
+        put_head(bytes.substr(0, head_size_));
         if (!has_head) fail(400, "the head is malformed");
         return head_size_;
       }
@@ -100,6 +100,17 @@ class beast_parser final : public parser, beast::http::basic_parser<IsRequest> {
       next_line_ = head_size_;
     }
     return 0;
+  }
+
+  /// Beast requires a space after the status, even if no reason phrase follows. Some servers, such
+  /// as uWebSockets, omit it.
+  void put_head(std::string_view head) {
+    constexpr std::size_t status_end = std::string_view("HTTP/1.1 200").size();
+    if (!IsRequest && head.find('\r') == status_end) {
+      put(std::string(head).insert(status_end, 1, ' '));
+    } else {
+      put(head);
+    }
   }
 
   std::size_t feed_body(std::string_view bytes) {
