@@ -40,6 +40,13 @@ class Headers(Cluster):
             self.call(f"GET {target}")
         self.assertEqual(self.paths(), ["/key-in-body", "/key-in-body", "/", "/?a=/b", "//a?b"])
 
+    def test_a_request_is_rejected_only_if_the_key_function_reads_a_repeated_header(self):
+        _, second = self.start()
+        for first_value in "", "other", second.key:
+            self.assertEqual(self.call("GET /", f"x-tenant: {second.key}|", key=first_value), (400, "a header that determines the key is repeated\n"))
+        self.assertEqual(self.seen, [])
+        self.assertEqual(self.call("POST /key-in-body", "X-Tenant: other|", body=second.key), (200, "m2"))
+
     def test_a_status_line_needs_no_reason_phrase(self):
         self.start(SERVER=self.server("server", lambda request: request.send("HTTP/1.1 103||HTTP/1.1 201|Content-Length: 2||ok")).address)
         for member in self.members:  # They are ready, so their probes have succeeded too.

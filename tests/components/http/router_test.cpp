@@ -114,6 +114,16 @@ TEST_CASE("an HTTP router that can't listen throws, and leaves a working one alo
   CHECK(running.member.self().services == before);
 }
 
+TEST_CASE("a repeated header is rejected even if a noexcept key function reads it from a copy") {
+  const auto key = [](http_request copy) noexcept { return copy.header("X-Tenant"); };
+  service only(numbered(1), {.key = key});
+  httplib::Client client(own_host(), 18001);
+  client.set_read_timeout(60);
+  const auto response = client.Get("/", {{"X-Tenant", "a"}, {"X-Tenant", "b"}});
+  REQUIRE(response);
+  CHECK(response->status == 400);
+}
+
 TEST_CASE("requests are routed on a service ring, at the addresses of that service") {
   const auto offering = [](int number) {
     options settings = numbered(number);

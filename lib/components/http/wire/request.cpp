@@ -16,6 +16,10 @@ constexpr std::size_t max_request_line = 8 << 10;
 
 constexpr std::string_view websocket_headers = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
+/// An exception could not report this, because a key function may catch it, or be `noexcept`. A
+/// field of the request could not either, because the function may read a copy.
+thread_local bool has_read_repeated_header = false;
+
 bool is_host_character(char each) {
   return base::is_unreserved(each) || each == ':' || each == '[' || each == ']' || each == '%';
 }
@@ -182,6 +186,10 @@ std::string incoming_request::format_response_head(const message& response,
   return out;
 }
 
+bool take_repeated_header_flag() noexcept {
+  return std::exchange(has_read_repeated_header, false);
+}
+
 std::string format_probe(std::string_view host, std::string_view secret) {
   std::string out = "OPTIONS / HTTP/1.1\r\nUser-Agent: lifering-probe\r\nConnection: close\r\n";
   append_header(out, "Host", host);
@@ -193,6 +201,11 @@ std::string format_probe(std::string_view host, std::string_view secret) {
 }  // namespace lifering::http_detail
 
 std::string lifering::http_request::header(std::string_view name) const {
-  const std::string* const value = http_detail::find_header(headers, name);
-  return value != nullptr ? *value : std::string();
+  const auto has_name = [name](const auto& each) {
+    return http_detail::equals_ignoring_case(each.first, name);
+  };
+  const auto first = std::ranges::find_if(headers, has_name);
+  if (first == headers.end()) return {};
+  if (std::any_of(first + 1, headers.end(), has_name)) http_detail::has_read_repeated_header = true;
+  return first->second;
 }

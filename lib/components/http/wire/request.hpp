@@ -93,6 +93,9 @@ class incoming_request {
   bool has_more_body_ = false;
 };
 
+/// Whether http_request::header() has read a repeated name on this thread since the last call.
+bool take_repeated_header_flag() noexcept;
+
 /// The request with which a router checks its server, or, with a secret, another router.
 std::string format_probe(std::string_view host, std::string_view secret = {});
 
