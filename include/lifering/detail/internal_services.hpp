@@ -15,6 +15,10 @@ inline constexpr char component_ring_marker[] = "(internal)";
 inline constexpr char port_service_prefix[] = "lifering.port.";     ///< Its port for peers.
 inline constexpr char lease_service_prefix[] = "lifering.leases.";  ///< The state of its lease.
 
+/// The entry in which an HTTP router gossips its secret. Whoever knows the secret can pose as a
+/// member, so the entry is only in the protocol's records, and never in a `member`.
+inline constexpr char router_secret_service[] = "lifering.http";
+
 /// Whether a component or a router has added this entry, rather than the application.
 constexpr bool is_internal_service(std::string_view name, std::string_view value) noexcept {
   return name.starts_with("lifering.") || value == component_ring_marker;

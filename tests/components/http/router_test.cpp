@@ -114,6 +114,28 @@ TEST_CASE("an HTTP router that can't listen throws, and leaves a working one alo
   CHECK(running.member.self().services == before);
 }
 
+TEST_CASE("a member rejects a second router, but accepts one that replaces the first") {
+  options settings = numbered(1);
+  settings.services = {{"admin", at_port(19001)}};
+  cluster member(settings);
+  const http_options admin{.server = at_port(1), .workers = 1, .service = "admin"};
+  std::optional<http_router> first;
+  first.emplace(member.start(), http_options{.server = at_port(1), .workers = 1});
+  const std::uint64_t before = member.self().incarnation;
+  CHECK(thrown_by([&] { http_router(member, admin); }) == errc::name_in_use);
+  CHECK(member.self().incarnation == before);
+  first.reset();
+  CHECK_NOTHROW(http_router(member, admin));
+}
+
+TEST_CASE("a member doesn't contain its router's secret, so printing it can't reveal that") {
+  service only(numbered(1));
+  REQUIRE(eventually([&] { return only.member.owns("key"); }));
+  CHECK(only.member.self().services.empty());
+  CHECK(only.member.members().find("m1")->services.empty());
+  CHECK(only.member.owner("key")->services.empty());
+}
+
 TEST_CASE("a repeated header is rejected even if a noexcept key function reads it from a copy") {
   const auto key = [](http_request copy) noexcept { return copy.header("X-Tenant"); };
   service only(numbered(1), {.key = key});

@@ -108,6 +108,12 @@ std::vector<member> extension::missing() const {
   return cluster_driver::of(*cluster_).observed().missing();
 }
 
+std::string extension::router_secret(std::string_view name) const {
+  const auto records = cluster_driver::of(*cluster_).publisher().records();
+  const swim::record_ptr found = cluster_detail::find_member(*records, name);
+  return found ? swim::fields_of(*found).services[router_secret_service] : "";
+}
+
 std::vector<member> extension::unreplaced() const {
   return cluster_driver::of(*cluster_).observed().unreplaced();
 }
