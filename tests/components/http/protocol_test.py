@@ -3,14 +3,17 @@ import contextlib
 import hashlib
 import os
 import random
+import signal
 import socket
 import time
 
 from routers import CLIENT_IP, HOST, IS_SANITIZED, MIB, OK, PATIENCE, Cluster, crlf, eventually, fetch, main
+from servers import freeze
 
 CLOSE = "Connection: close|"
 CHUNKED = "Transfer-Encoding: chunked|"
 UPGRADE = "Connection: Upgrade|Upgrade: websocket|"
+LONGER_THAN_SETTLING = 4  # Seconds.
 
 
 def respond_with_digest(request):
@@ -228,6 +231,42 @@ class Streams(Cluster):
         write.read_until("bye|0||")
         second.process.terminate()
         self.assertEqual((kept.rest(), second.process.wait(PATIENCE)), ("", 0))
+
+    def open_websocket(self, **how):
+        client = self.begin("GET /", UPGRADE, **how)
+        client.read_until("hello")
+        return client
+
+    def assert_open(self, websocket):
+        websocket.sendall(b"ping")
+        websocket.read_until("ping")
+
+    def test_a_member_that_was_declared_failed_cuts_off_its_streams_with_a_key_once_even_if_a_listener_blocks(self):
+        first, second, third = self.start(3, HANG_IN_LISTENER=1)
+        self.script = self.stream
+        second.process.send_signal(signal.SIGUSR1)
+        cut = [self.begin("GET /", headers, at=second.address, key=key) for headers, key in ((UPGRADE, None), ("", None), ("", ""))]
+        for client in cut:
+            client.read_until("hello")
+        kept = [self.open_websocket(key="", at=second.address), self.open_websocket(key=third.key)]
+        freeze(second.process, True)
+        self.await_ring([first, third])
+        freeze(second.process, False)
+        for client in cut:
+            self.assertIn(client.rest(), ("", "|"))
+        self.await_ring(self.members)
+        kept.append(self.open_websocket(at=second.address))
+        time.sleep(LONGER_THAN_SETTLING)
+        for client in kept:
+            self.assert_open(client)
+
+    def test_a_join_cuts_off_no_stream_whose_key_stays(self):
+        first, = self.start(1)
+        self.script = self.stream
+        clients = {key: self.open_websocket(key=key) for key in self.keys_of(first, 20)}
+        self.start(1)
+        time.sleep(LONGER_THAN_SETTLING)
+        self.assert_open(clients[first.key])
 
     def test_a_stream_outlives_the_response_timeout_until_its_heartbeats_end(self):
         def heartbeats(request):
