@@ -202,6 +202,23 @@ class Bodies(Cluster):
         for _ in range(10):
             self.assertEqual(self.connect(self.head("PUT /", f"Content-Length: {9 * MIB}|") + "x" * MIB).response()[0], 413)
 
+    def test_a_client_that_reads_only_after_its_slow_upload_gets_an_early_response(self):
+        first, second = self.start()
+        self.script = lambda request: request.respond(401)
+        clients = [self.connect(self.head("PUT /", f"Content-Length: {2 * MIB}|", key) + "x" * MIB) for key in (first.key, second.key, "k" * 5000)]
+        eventually(lambda: all(each.has_input() for each in clients))
+        for pause in 3, 0.1:
+            time.sleep(pause)
+            for client in clients:
+                client.sendall(bytes(MIB // 2))
+        self.assertEqual([each.response()[0] for each in clients], [401, 401, 400])
+
+    def test_an_upload_that_continues_after_its_response_is_cut_off_after_the_response_timeout(self):
+        self.start(1, RESPONSE_TIMEOUT_MS=2000)
+        client = self.connect(self.head("PUT /", f"Content-Length: {MIB}|", "k" * 5000) + "x" * 70000)
+        with self.assertRaises(ConnectionError):
+            eventually(lambda: client.sendall(b"x"))
+
 
 class Streams(Cluster):
     def stream(self, request):

@@ -1,5 +1,6 @@
 // The class http_router inside a process: its options, addresses, health check, signals and fork().
 #include <httplib.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <atomic>
@@ -14,6 +15,16 @@
 #include "support/own_host.hpp"
 #include "support/signals.hpp"
 #include "support/thrown_by.hpp"
+
+/// How far the calling thread's monotonic clock is ahead. A key function can thus skip time for the
+/// router's thread alone.
+static thread_local std::chrono::seconds skipped_time{0};
+
+extern "C" int clock_gettime(clockid_t clock, timespec* time) noexcept {
+  const auto error = static_cast<int>(::syscall(SYS_clock_gettime, clock, time));
+  if (clock == CLOCK_MONOTONIC) time->tv_sec += skipped_time.count();
+  return error;
+}
 
 namespace lifering_test {
 namespace {
@@ -144,6 +155,24 @@ TEST_CASE("a repeated header is rejected even if a noexcept key function reads i
   const auto response = client.Get("/", {{"X-Tenant", "a"}, {"X-Tenant", "b"}});
   REQUIRE(response);
   CHECK(response->status == 400);
+}
+
+TEST_CASE("an idle connection stays open for longer than the 600 s of a load balancer") {
+  const auto key = [](const http_request& request) {
+    skipped_time = std::chrono::seconds(std::stoi(request.target.substr(1)));
+    return std::string();
+  };
+  service only(numbered(1), {.key = key, .response_timeout = 24h, .hang_timeout = 24h});
+  httplib::Client idle(own_host(), 18001);
+  idle.set_keep_alive(true);
+  idle.set_read_timeout(60);
+  int connections = 0;
+  idle.set_socket_options([&connections](auto) { ++connections; });
+  REQUIRE(idle.Get("/0"));
+  REQUIRE(get(18001, "/601") == "m1");
+  std::this_thread::sleep_for(500ms);  // A wrong close would happen now.
+  CHECK(idle.Get("/601"));
+  CHECK(connections == 1);
 }
 
 TEST_CASE("requests are routed on a service ring, at the addresses of that service") {

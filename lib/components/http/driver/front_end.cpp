@@ -11,11 +11,11 @@
 namespace lifering::http_detail {
 namespace {
 
-/// Longer than the 60 s of nginx and of AWS's load balancers, so that they close first.
-constexpr auto idle_timeout = 75s;
+/// A load balancer must close first, or its next request can meet our close. Google's keeps an idle
+/// connection for 600 s.
+constexpr auto idle_timeout = 620s;
 
-/// How long a client may continue to send after our last response. Closing with unread input would
-/// reset the connection, and the client could lose that response.
+/// How long linger() waits for input from a client that has no reason to send more.
 constexpr auto linger_time = 2s;
 
 /// Returns whether a request has begun. Some clients send an empty line after a body.
@@ -95,27 +95,41 @@ awaitable<void> front_end::serve(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
   base::duration idle_limit = std::max<base::duration>(timeout, min_idle_time);
-  for (auto next = persistence::keep_alive; next != persistence::close; idle_limit = idle_timeout) {
+  for (;; idle_limit = idle_timeout) {
     while (!skip_to_request(link)) {
       const auto deadline = head_deadline(*from, idle_limit);
       if (link.has_input_ended() || now() >= deadline) co_return;
       co_await from->changed.wait_until(deadline);
     }
-    next = co_await serve_request(from);
+    const persistence next = co_await serve_request(from);
+    const bool is_request_received = from->current->is_request_received();
     while (link.is_sending()) {
+      if (!is_request_received) link.consume(link.input().size());  // See linger().
       if (now() >= link.last_activity() + timeout) co_return;
       co_await from->changed.wait_until(link.last_activity() + timeout);
     }
     from->current.reset();
     if (link.error()) co_return;
     set_idle(from, true);
+    if (next == persistence::close) co_return co_await linger(*from, is_request_received);
   }
+}
 
+/// Discards the input after the last response. Closing with unread input would reset the
+/// connection, and a client that reads only after its upload would lose that response.
+awaitable<void> front_end::linger(client& from, bool is_request_received) {
+  connection& link = *from.link;
   link.set_reset_on_close(false);
   link.end_output();
-  for (const auto end = now() + linger_time; !link.has_input_ended() && now() < end;) {
+  const base::time_point began = now();
+  const auto end = began + std::max<base::duration>(router_.options.response_timeout, linger_time);
+  while (!link.has_input_ended()) {
     link.consume(link.input().size());
-    co_await from->changed.wait_until(end);
+    const bool awaits_upload = !is_request_received && router_.stage != router_stage::closing;
+    const auto quiet_end = std::max(began, link.last_activity()) + linger_time;
+    const auto deadline = awaits_upload ? end : std::min(end, quiet_end);
+    if (now() >= deadline) co_return;
+    co_await from.changed.wait_until(deadline);
   }
 }
 

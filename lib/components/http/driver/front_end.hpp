@@ -45,6 +45,7 @@ class front_end {
   void start(tcp_socket socket, const endpoint& address);
   awaitable<void> serve(client_list::iterator from);
   awaitable<persistence> serve_request(client_list::iterator from);
+  awaitable<void> linger(client& from, bool is_request_received);
   base::time_point head_deadline(const client& from, base::duration timeout) const;
   void set_idle(client_list::iterator which, bool is_idle);
   client_list& list_of(const client& which) noexcept;
