@@ -348,6 +348,19 @@ class Reuse(Cluster):
         for path in "/first", "/victim":
             self.assertEqual(self.call(f"GET {path}"), (200, path))
 
+    def test_the_server_sees_no_reset_after_a_complete_response(self):
+        def script(request):
+            request.send(f"HTTP/1.1 {request.path[1:] or 200} X|Content-Length: 0||")
+            ends.append((request.path, request.await_close()))
+
+        ends = []
+        self.start(1, SERVER=self.server("m1", script).address)
+        lines = {"GET /304": "", "GET /401": "", "GET /500": "", "GET /200": "", "HEAD /203": "", "POST /201": "x", "PUT /413": "x" * MIB}
+        for line, body in lines.items():
+            self.assertEqual(self.call(line, body=body, key="k")[0], int(line[-3:]))
+        eventually(lambda: len(dict(ends)) == len(lines) + 1)  # The probes have the path "/".
+        self.assertEqual([each for each in ends if each[1] != "closed"], [])
+
     def test_no_request_fails_if_the_server_closes_connections_as_they_are_reused(self):
         self.start()
         self.script = lambda request: request.send("" if request.is_reused else OK, then_close=request.is_reused)

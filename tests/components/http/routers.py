@@ -58,6 +58,15 @@ class Request(socketserver.StreamRequestHandler):
         self.wfile.write(crlf(text))
         self.stays_open &= not then_close
 
+    def await_close(self):
+        """Discards the input, and returns how the router has closed the connection."""
+        self.stays_open = False
+        try:
+            self.rfile.read()
+        except ConnectionError:
+            return "failed read"
+        return "reset" if self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) else "closed"
+
     def respond(self, status=200, headers="", text=None):
         text = self.name if text is None else text
         self.send(f"HTTP/1.1 {status} X|{headers}Content-Length: {len(text)}||{text}")

@@ -1,9 +1,10 @@
-// The router's decisions about retries, admission and hangs, without any I/O.
+// The router's decisions about retries, admission, hangs and ports, without any I/O.
 #include <list>
 #include <vector>
 
 #include "http/rules/admission.hpp"
 #include "http/rules/hang_detector.hpp"
+#include "http/rules/port_budget.hpp"
 #include "http/rules/retry_rule.hpp"
 #include "support/catch.hpp"
 
@@ -115,6 +116,22 @@ TEST_CASE("a server is hung if it refuses connections, or stays silent although 
     CHECK(detector.current() == each.expected);
     CHECK(detector.needs_probe() == each.needs_probe);
   }
+}
+
+TEST_CASE("normal closes keep at most a quarter of the ports in TIME_WAIT, and resume afterwards") {
+  port_budget budget(800);
+  std::list<base::time_point> in_time_wait;
+  std::size_t most = 0, total = 0;
+  REQUIRE(budget.try_spend({}));
+  for (base::time_point now{58s}; now < base::time_point{5min}; now += 10ms) {
+    if (!budget.try_spend(now)) continue;
+    ++total;
+    in_time_wait.push_back(now);
+    std::erase_if(in_time_wait, [now](auto closed) { return closed + 60s <= now; });
+    most = std::max(most, in_time_wait.size());
+  }
+  CHECK(most <= 200);
+  CHECK(total >= 400);
 }
 
 }  // namespace

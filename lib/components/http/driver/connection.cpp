@@ -2,6 +2,8 @@
 
 #include <netinet/tcp.h>
 
+#include <fstream>
+
 #include "base/system/sockets.hpp"
 #include "http/wire/message.hpp"
 #include "net/address.hpp"
@@ -13,6 +15,13 @@ constexpr std::size_t max_input = router_limits.bytes;
 
 std::error_code last_error() {
   return {errno, std::system_category()};
+}
+
+std::size_t count_ephemeral_ports() {
+  constexpr std::size_t default_count = 28232;
+  std::size_t first = 0, last = 0;
+  std::ifstream range("/proc/sys/net/ipv4/ip_local_port_range");
+  return range >> first >> last ? last - first + 1 : default_count;
 }
 
 }  // namespace
@@ -198,34 +207,40 @@ void connection::wake_user() {
   if (user_ != nullptr) user_->notify();
 }
 
+connection_pool::connection_pool() : normal_closes_(count_ephemeral_ports()) {}
+
 void connection_pool::put(connection::handle idle, base::time_point expiry) {
-  if (!idle->is_reusable()) return;
+  if (!idle->is_reusable() || now() >= expiry) return retire(*idle);
   idle->set_user(nullptr);
   entries_.push_back({std::move(idle), expiry});
-  if (retire_if_expired(entries_.back())) entries_.pop_back();
 }
 
 connection::handle connection_pool::take(wakeup& user) {
   while (!entries_.empty()) {
     entry last = std::move(entries_.back());
     entries_.pop_back();
-    if (!last.idle->is_reusable() || retire_if_expired(last)) continue;
-    last.idle->set_user(&user);
-    return std::move(last.idle);
+    if (last.idle->is_reusable() && now() < last.expiry) {
+      last.idle->set_user(&user);
+      return std::move(last.idle);
+    }
+    retire(*last.idle);
   }
   return nullptr;
 }
 
 void connection_pool::trim(std::size_t limit) {
-  while (!entries_.empty() && (retire_if_expired(entries_.front()) || entries_.size() > limit))
+  while (!entries_.empty() && (entries_.size() > limit || now() >= entries_.front().expiry)) {
+    retire(*entries_.front().idle);
     entries_.pop_front();
+  }
 }
 
-/// Some servers log every reset. Expiries are too rare to use up the ports, so they close normally.
-bool connection_pool::retire_if_expired(entry& pooled) {
-  if (now() < pooled.expiry) return false;
-  pooled.idle->set_reset_on_close(false);
-  return true;
+void connection_pool::retire(connection& finished) {
+  if (normal_closes_.try_spend(now())) {
+    finished.set_reset_on_close(false);
+  } else if (!finished.has_input_ended()) {
+    finished.end_output();  // The other side then reads the end of its input, despite the reset.
+  }
 }
 
 }  // namespace lifering::http_detail

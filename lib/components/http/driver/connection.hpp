@@ -21,6 +21,7 @@
 #include <string_view>
 
 #include "base/time.hpp"
+#include "http/rules/port_budget.hpp"
 
 namespace lifering::http_detail {
 
@@ -65,7 +66,7 @@ class connection {
   static handle accepted(tcp_socket socket, wakeup& user);
 
   /// Begins to connect. The connection resets on close, because otherwise the kernel would deliver
-  /// an abandoned write when a partition heals, and TIME_WAIT would use up the ports.
+  /// an abandoned write when a partition heals. After a response, use connection_pool::retire().
   static handle open(asio::io_context& io, const endpoint& address, wakeup& user);
 
   void set_user(wakeup* user) noexcept { user_ = user; }
@@ -156,6 +157,8 @@ class connection {
 /// The idle connections to one address.
 class connection_pool {
  public:
+  connection_pool();
+
   void put(connection::handle idle, base::time_point expiry);
 
   /// The connection that was used last, or null.
@@ -164,15 +167,18 @@ class connection_pool {
   /// Closes the connections that have expired, and the oldest ones beyond `limit`.
   void trim(std::size_t limit);
 
+  /// Prepares a connection whose last response is complete, so that its close is no error for the
+  /// other side.
+  void retire(connection& finished);
+
  private:
   struct entry {
     connection::handle idle;
     base::time_point expiry;
   };
 
-  static bool retire_if_expired(entry& pooled);
-
   std::deque<entry> entries_;
+  port_budget normal_closes_;
 };
 
 }  // namespace lifering::http_detail
