@@ -3,7 +3,8 @@
     bench_http.py HTTP_MEMBER [cost] [writes] [idle]
 
 cost     The proxy's CPU time per request with 8 connections, and the added median latency with one. The cases alternate, and each
-         figure is the median of eleven rounds. Both proxies reuse connections to the server for reads, and open one for each write.
+         figure is the median of eleven rounds. HAProxy has its defaults, so it reuses connections to the server for writes too.
+         "HAProxy, no reuse" opens one for each request, as the router does for a write.
 writes   Two minutes of forwarded writes at full rate, with the numbers of descriptors and of TCP sockets in any state.
 idle     The memory of 5,000 connections that are idle after one request.
 """
@@ -48,7 +49,7 @@ class Benchmark(Cluster):
 
     def cost(self):
         first, second = self.members
-        addresses = {"read": f"{HOST}:8000", "write": f"{HOST}:8001"}
+        defaults, no_reuse = f"{HOST}:8000", f"{HOST}:8001"
         (self.processes.directory / "haproxy.cfg").write_text(f"""
             global
               maxconn 400
@@ -56,18 +57,17 @@ class Benchmark(Cluster):
             defaults
               mode http
               option forwardfor
-            listen reads
-              bind {addresses["read"]}
-              http-reuse always
+            listen with_defaults
+              bind {defaults}
               server nginx {SERVER}
-            listen writes
-              bind {addresses["write"]}
+            listen no_reuse
+              bind {no_reuse}
               option http-server-close
               server nginx {SERVER}\n""")
         haproxy = self.processes.start(["haproxy", "-q", "-db", "-f", "haproxy.cfg"])
         time.sleep(1)
         for kind in "read", "write":
-            cases = {"no proxy": (SERVER, "k", []), "HAProxy": (addresses[kind], "k", [haproxy]),
+            cases = {"no proxy": (SERVER, "k", []), "HAProxy": (defaults, "k", [haproxy]), "HAProxy, no reuse": (no_reuse, "k", [haproxy]),
                      "router": (first.address, first.key, [first.process]),
                      "router, forwarded": (first.address, second.key, [first.process, second.process])}
             rounds = collections.defaultdict(list)
