@@ -140,9 +140,8 @@ class LIFERING_API transport {
   /// are valid only during the call. Datagrams may be lost, reordered or duplicated, but not
   /// changed. Override this unless `transport_traits::carries_datagrams` is false.
   ///
-  /// These errors indicate a local fault, and make the member slower to suspect peers:
-  /// no_buffer_space, network_down, network_unreachable, host_unreachable, permission_denied and
-  /// operation_not_permitted.
+  /// The member logs an error at a limited rate, unless it only shows that the peer is down, as
+  /// connection_refused and timed_out do.
   virtual std::error_code send(const endpoint& /*to*/, std::span<const std::uint8_t> /*bytes*/) {
     return std::make_error_code(std::errc::operation_not_supported);
   }
