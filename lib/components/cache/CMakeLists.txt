@@ -2,7 +2,8 @@
 
 # These two need no socket and no thread. The simulator links them alone.
 lifering_layer(cache_shards
-  SOURCES store/eviction_policy.cpp store/item.cpp store/item_table.cpp store/memory_store.cpp
+  SOURCES store/compacting_pool.cpp store/eviction_policy.cpp store/item.cpp store/item_table.cpp store/memory_store.cpp
+    store/slot_stack.cpp
     wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
     group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/group_view.cpp
     group/lease.cpp group/route_table.cpp group/split_brain.cpp

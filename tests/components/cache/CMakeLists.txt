@@ -8,11 +8,14 @@ lifering_test(cache_basics SOURCES basics_test.cpp driver_test.cpp LINKS liferin
 lifering_test(cache SOURCES loader_test.cpp members_test.cpp
   LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::testing lifering::cache LABELS long WAITS)
-# This test replaces malloc_trim(), so it needs a separate program.
 lifering_test(cache_drivers SOURCES network_test.cpp node_driver_test.cpp stream_port_test.cpp
   LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp
   LINKS lifering::testing lifering_cache_internals LABELS long WAITS)
+
+if(NOT LIFERING_SANITIZE)  # The sanitizers need memory of their own.
+  lifering_test(cache_memory SOURCES memory_test.cpp LINKS lifering::testing lifering_cache_internals LABELS long)
+endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   set(sources shards/framing_test.cpp shards/group_test.cpp shards/limits_test.cpp shards/memory_store_test.cpp
@@ -40,8 +43,8 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   if(LIFERING_SANITIZE)  # Each join would take many seconds with the default number of shards.
     set(fewer_shards ENVIRONMENT LIFERING_SEGMENT_BITS=10)
   else()
-    list(APPEND cases client_limit crash_and_freeze descriptor_reserve fragmentation memcaslap memccapable memory meta_commands pinned_pages
-      pymemcache slow_clients translated_addresses waiting_for_memory)
+    list(APPEND cases client_limit crash_and_freeze descriptor_reserve fragmentation huge_shard memcaslap memccapable memory meta_commands
+      pinned_pages pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
     list(APPEND cases changed_address drain leave_command metrics pins readiness unready_during_handoff)

@@ -1,6 +1,4 @@
-// What a full cache evicts, and how much memory it uses.
-#include <malloc.h>
-
+// What a full cache evicts.
 #include "cache/shards/sweep.hpp"
 #include "simulated_cache.hpp"
 #include "support/catch.hpp"
@@ -44,7 +42,7 @@ struct small_cache {
   }
 
   void hand_off_to(small_cache& next) {
-    for (const std::string& key : store.keys(0))
+    for (const std::string& key : keys_in(store, 0))
       next.store.restore(0, key, store.save(0, key));
   }
 
@@ -74,6 +72,20 @@ TEST_CASE("new hot keys displace the old ones, even if they don't fit in the sma
   for (int pass = 0; pass < 4; ++pass)
     cache.get('n', 600);
   CHECK(cache.get('n', 600) == 0);
+}
+
+TEST_CASE("a loop over small values that fit displaces unused larger ones") {
+  small_cache cache;
+  const std::string large(GENERATE(200U, 1000U, 10'000U), 'v');
+  for (int i = 0; i < 2000; ++i) {
+    cache.store.put(0, cache.key_of('l', i), large, cache_store::never, {.is_loaded = true});
+    if (i % 2 == 0) cache.store.find(0, cache.key_of('l', i));
+  }
+  const int count = GENERATE(500, 900);
+  CAPTURE(large.size(), count);
+  for (int pass = 0; pass < 10; ++pass)
+    cache.get('n', count);
+  CHECK(cache.get('n', count) == 0);
 }
 
 TEST_CASE(
@@ -138,30 +150,22 @@ TEST_CASE("a backup keeps the hot entries through a scan, although it sees no re
   CHECK(loads_for('h', 100) == 0);
 }
 
-#if defined(__GLIBC__) && __GLIBC_MINOR__ >= 33
-TEST_CASE("a full store allocates its memory limit, within 5%") {
-  if (is_sanitized) return;  // The sanitizers replace the allocator.
-  const auto allocated = [] {
-    const struct mallinfo2 heap = ::mallinfo2();
-    return heap.uordblks + heap.hblkhd;
+TEST_CASE("hits need no lock after the last node that wanted backups has left") {
+  shard_simulator world(1, simulated(1), 1);
+  world.hosts[1].settings.replicas = 2;
+  world.start(1);
+  world.run_until_balanced();
+  register_store& entries = world.hosts[0].entries;
+  const auto hit_needs_lock = [&](const std::string& key) {
+    entries.put(0, key, "value", entries.never, {.is_loaded = true});
+    return entries.find_as_reader(0, detail::hashed_key::of(key, entries.format()), entries.now())
+        .value.empty();
   };
-  // The shards have the same size as with the default options.
-  constexpr std::size_t limit = 4 << 20;
-  constexpr unsigned shard_bits = 10;
-  const std::string value(GENERATE(19U, 109U, 1009U), 'v');
-  cache_store store(limit, shard_bits);
-  const std::size_t empty = allocated();
-  for (int i = 0; store.used().evictions <= 3 * store.used().entries; ++i) {
-    const std::string key = "some key " + std::to_string(100'000 + i);
-    const auto shard = detail::hashed_key::of(key, store.format()).shard(shard_bits);
-    store.put(shard, key, value, store.now() + 1h, {.is_loaded = true});
-    if (i % 2 == 0) store.find(shard, key);
-  }
-  const std::size_t used = allocated() - empty;
-  CHECK(used < limit / 100 * 105);
-  CHECK(used > limit / 100 * 95);
+  REQUIRE(hit_needs_lock("first"));  // The backup must learn of an entry's first read.
+  world.hosts[1].leaving = true;
+  world.run_until_balanced();
+  CHECK(!hit_needs_lock("second"));
 }
-#endif
 
 }  // namespace
 }  // namespace lifering_test::eviction_test

@@ -742,7 +742,7 @@ def slow_clients():
 
 
 def fragmentation():
-    """The process stays within twice --memory, even if long-lived entries leave gaps that are too small for later values."""
+    """The process stays within 1.5 times --memory, even if long-lived entries leave gaps that are too small for later values."""
     def store(count, size):
         exchange(0, "".join(f"set {size}-{next(numbers)} 0 0 {size} noreply\r\n{'x' * size}\r\n" for _ in range(count)))
 
@@ -752,11 +752,11 @@ def fragmentation():
         for size in (100_000,) * 4 + (1_000_000,) * 4:
             expect(count_values("get" + "".join(f" 2000-{i}" for i in range(2000, 32000, 20)) + "\r\n"), 1500)
             store(20_000_000 // size, size)
-        expect_memory_within(128, members)
+        expect_memory_within(96, members)
 
 
 def pinned_pages():
-    """The process stays within twice --memory, even if a client keeps one tiny entry alive in each page and then stores larger values."""
+    """The process stays within 1.5 times --memory, even if a client keeps one tiny entry alive in each page and then stores larger values."""
     def store_large_values(batch):
         exchange(0, "".join(f"set {batch}-{i} 0 0 100000 noreply\r\n{'x' * 100_000}\r\n" for i in range(100)))
 
@@ -765,11 +765,23 @@ def pinned_pages():
         for i in range(12):
             exchange(0, "get" + "".join(f" {j}" for j in range(0, 185_000, 10)) + "\r\n")
             store_large_values(i)
-        expect_memory_within(128, members)
-        # Once those entries are no longer in use, the cache gets all its room back.
-        for i in range(12, 40):
-            store_large_values(i)
+        expect_memory_within(96, members)
         assert stat(0, "bytes") > 63 * MIB
+
+
+def huge_shard():
+    """A member that hands off shards with half of its memory each, mostly in keys, stays within 1.25 times --memory."""
+    with Members("--memory", "64", "--segment-bits", "1", count=1) as members:
+        exchange(0, "".join(f"set {i:0250} 0 0 1 noreply\r\nx\r\n" for i in range(160_000)))
+        items = stat(0, "curr_items")
+        members.start(1)
+        members[0].send_signal(signal.SIGTERM)
+        _, status, usage = os.wait4(members[0].pid, 0)
+        del members[0]
+        expect(status, 0)
+        assert usage.ru_maxrss <= 80 << 10, f"the member took {usage.ru_maxrss >> 10} MiB"
+        expect(stat(1, "curr_items"), items)
+        expect_memory_within(80, members)
 
 
 def waiting_for_memory():

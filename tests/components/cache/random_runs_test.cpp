@@ -227,8 +227,10 @@ std::uint64_t run_store(std::uint64_t seed) {
   time_point now(100s);
   const auto any_limit = [&] { return one_of(random, {200U, 792U, 800U, 3192U, 4000U}); };
   std::array<register_store, 2> stores{register_store(any_limit(), 2), register_store(any_limit())};
-  for (register_store& each : stores)
+  for (register_store& each : stores) {
     each.replace_clock([&] { return now; });
+    each.set_has_backups(seed % 4 != 0);
+  }
   const auto add_entry = [&](const std::optional<register_store::entry>& found) {
     if (!found) return;
     trace.add(found->value, found->expires.time_since_epoch().count(),
@@ -259,9 +261,9 @@ std::uint64_t run_store(std::uint64_t seed) {
     } else if (action < 86) {
       store.erase(shard, key);
     } else if (action < 90) {
-      for (const std::string& each : store.keys(shard))
+      for (const std::string& each : keys_in(store, shard))
         trace.add(each);
-    } else if (action < 94 && seed % 4 != 0) {
+    } else if (action < 94) {
       for (const auto& [its_shard, its_key] : store.keys_to_refresh())
         trace.add(its_shard, its_key);
     } else if (action == 94) {
@@ -272,7 +274,7 @@ std::uint64_t run_store(std::uint64_t seed) {
       store.gate().open(shard, instant::max());
     }
     const register_store::usage used = store.used();
-    trace.add(used.entries, used.bytes, used.evictions, used.key_bytes,
+    trace.add(used.entries, used.bytes, used.evictions,
               store.gate().covers(shard) && store.gate().enter(shard) != nullptr);
   }
   return trace.value();

@@ -217,6 +217,7 @@ void replicator::compute_targets() {
   const unsigned count = std::ranges::max_element(members, {}, &node_record::replicas)->replicas;
   if (count == replica_count_ && nodes == ring_nodes_) return;
   replica_count_ = count;
+  context_.entries.set_has_backups(count > 1);
   ring_nodes_ = std::move(nodes);
   ring_.assign(ring_nodes_);
 
@@ -365,7 +366,7 @@ std::optional<replica_list> replicator::next_replicas(shard_id id) {
 
 // The running copies have already used what the limits allow, so a new copy begins only when those
 // to the same node have sent all their entries. Many small shards thus share one round trip,
-// whereas large ones, whose lists of keys take memory, go one at a time.
+// whereas large ones go one at a time.
 void replicator::begin_queued_copies() {
   if (!group_.settled()) queued_copies_.clear();  // The next view may require other copies.
   for (auto& [to, queue] : queued_copies_) {
@@ -374,8 +375,9 @@ void replicator::begin_queued_copies() {
       queue.erase(queue.begin());
       if (term != assignments_[id].term) continue;
       const std::uint64_t sent = group_.send(to, begin_copy{assignments_[id]});
-      shards_[id].outgoing =
-          std::make_unique<shard_copy>(shard_copy{to, context_.entries.keys(id), sent});
+      shard_copy copy{.to = to, .last_batch = sent};
+      copy.keys = context_.entries.next_keys(id, copy.cursor);
+      shards_[id].outgoing = std::make_unique<shard_copy>(std::move(copy));
       busy_shards_.insert(id);
       continue_copy(id);
     }
@@ -411,6 +413,7 @@ void replicator::send_batch(shard_id id, shard_copy& copy) {
     if (size_before == 0 && bytes.size() < batch_bytes)
       bytes.reserve(std::min(bytes.size() * copy.keys.size(), batch_bytes) + bytes.size());
     copy.keys.pop_back();
+    if (copy.keys.empty()) copy.keys = context_.entries.next_keys(id, copy.cursor);
     if (is_rate_limited()) copy_budget_ -= 1'000'000LL * (std::ssize(bytes) - size_before);
     ++context_.counters.entries_sent;
   }

@@ -98,7 +98,9 @@ class replicator {
   /// The progress of copying a shard to a new replica.
   struct shard_copy {
     node_id to = 0;
-    std::vector<std::string> keys{};  ///< The keys that have not been sent yet.
+    /// The next keys to send. It is empty only when all entries have been sent.
+    std::vector<std::string> keys{};
+    scan_cursor cursor{};          ///< Leads to the keys after those.
     std::uint64_t last_batch = 0;  ///< The sequence number of the last message with copied entries.
     /// The sequence number of the last write that we passed on to the receiver during the copy.
     std::uint64_t last_update = 0;

@@ -1,6 +1,8 @@
 #include "cache/store/eviction_policy.hpp"
 
 #include <algorithm>
+#include <new>
+#include <utility>
 
 #include "cache/store/store.hpp"
 
@@ -11,6 +13,8 @@ namespace {
 constexpr std::size_t small_queue_divisor = 5;
 /// Limits how many entries one eviction spares, so that it can't take long.
 constexpr int max_spared = 1024;
+/// The ghosts' clock advances by this much while entries that would fill the memory become ghosts.
+constexpr std::uint32_t ghost_lifetime = 1024;
 
 }  // namespace
 
@@ -28,14 +32,15 @@ base::time_point eviction_policy::next_time(base::time_point now) {
   return back_ = std::max(now, back_ + base::duration{1});
 }
 
-void eviction_policy::add(item& added, base::time_point now, base::duration age) {
-  queue_of(added).add(added, next_time(now) - age);
+bool eviction_policy::add(item& added, base::time_point now, base::duration age) {
+  if (!queue_of(added).add(added, next_time(now) - age)) return false;
   if (!added.is_main) small_bytes_ += memory_store::charge_for(added.key(), added.value());
+  return true;
 }
 
-void eviction_policy::add_pinned(item& added, base::time_point until) {
+bool eviction_policy::add_pinned(item& added, base::time_point until) {
   added.is_pinned = true;
-  pinned_.add(added, until);
+  return pinned_.add(added, until);
 }
 
 void eviction_policy::remove(item& removed) noexcept {
@@ -52,30 +57,53 @@ item& eviction_policy::choose_victim(std::size_t max_bytes, base::time_point now
     const bool from_small = small_bytes_ > max_bytes / small_queue_divisor || main_.size() == 0;
     item& oldest = *(from_small ? small_ : main_).earliest();
     if (oldest.reads == 0 || spared == max_spared) {
-      if (from_small) add_ghost(oldest);
+      if (from_small) add_ghost(oldest, max_bytes);
       return oldest;
     }
-    remove(oldest);
+    if (from_small) {
+      if (!promote(oldest, now)) return oldest;
+    } else {
+      main_.change(oldest, next_time(now));
+    }
     --oldest.reads;
-    oldest.is_main = true;
-    add(oldest, now);
   }
 }
 
-void eviction_policy::add_ghost(const item& evicted) {
-  // Resizing forgets all ghosts. That happens only when the entries' average size changes a lot.
-  const std::size_t items = small_.size() + main_.size();
-  if (ghosts_.size() <= items / 2 || ghosts_.size() > 2 * items)
-    ghosts_ = std::vector<ghost>(items);
-  ghosts_[evicted.hash % ghosts_.size()] = {evicted.hash, ++ghost_serial_};
+// The item joins the main queue before it leaves the small one, because only the first can fail.
+bool eviction_policy::promote(item& read, base::time_point now) {
+  const std::uint32_t old_position = read.queue_position;
+  if (!main_.add(read, next_time(now))) return false;
+  const std::uint32_t new_position = std::exchange(read.queue_position, old_position);
+  remove(read);
+  read.queue_position = new_position;
+  read.is_main = true;
+  return true;
 }
 
-// Old ghosts don't count, or each repetition of a long scan would move some of its keys into the
-// main queue.
+// The main queue has no influence here. Otherwise a few large entries in it would make the ghosts
+// so short-lived that many small entries could never displace them.
+void eviction_policy::add_ghost(const item& evicted, std::size_t max_bytes) try {
+  // Resizing forgets all ghosts. That happens only when the entries' average size changes a lot.
+  const std::size_t slots = max_bytes / (small_bytes_ / small_.size()) + 1;
+  if (ghost_slots_ <= slots / 2 || ghost_slots_ > 2 * slots) {
+    ghosts_ = base::pages<ghost>(slots, base::page_allocation::on_demand);
+    ghost_slots_ = slots;
+  }
+  // The clock counts bytes, so that a ghost's lifetime doesn't depend on the size of the entries.
+  const std::size_t tick_bytes = max_bytes / ghost_lifetime + 1;
+  bytes_since_tick_ += memory_store::charge_for(evicted.key(), evicted.value());
+  ghost_clock_ += static_cast<std::uint32_t>(bytes_since_tick_ / tick_bytes);
+  bytes_since_tick_ %= tick_bytes;
+  ghosts_[evicted.hash % ghost_slots_] = {evicted.hash, ghost_clock_};
+} catch (const std::bad_alloc&) {  // The key is not remembered, which costs one load at most.
+}
+
+// A ghost counts until the entries that were evicted after it would fill the memory. Otherwise each
+// repetition of a long scan would move some of its keys into the main queue.
 bool eviction_policy::is_ghost(const item& added) const {
-  if (ghosts_.empty()) return false;
-  const ghost& found = ghosts_[added.hash % ghosts_.size()];
-  return found.hash == added.hash && ghost_serial_ - found.serial < ghosts_.size();
+  if (ghost_slots_ == 0) return false;
+  const ghost& found = ghosts_[added.hash % ghost_slots_];
+  return found.hash == added.hash && ghost_clock_ - found.time < ghost_lifetime;
 }
 
 }  // namespace lifering::cache_detail

@@ -16,8 +16,8 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <vector>
 
+#include "base/containers/pages.hpp"
 #include "cache/store/item.hpp"
 
 namespace lifering::cache_detail {
@@ -25,8 +25,8 @@ namespace lifering::cache_detail {
 class eviction_policy {
   /// A key that was evicted from the small queue.
   struct ghost {
-    std::uint32_t hash = 0;
-    std::uint32_t serial = 0;  ///< The value of `ghost_serial_` at that time.
+    std::uint32_t hash;
+    std::uint32_t time;  ///< The value of `ghost_clock_` at the eviction.
   };
 
  public:
@@ -45,9 +45,11 @@ class eviction_policy {
   void touch(item& read, base::time_point now);
 
   /// Adds an item to the queue that `is_main` selects. With an age of 0, it goes to the back.
-  void add(item& added, base::time_point now, base::duration age = {});
-  void add_pinned(item& added, base::time_point until);
+  /// Both functions return false if the system refuses the memory.
+  [[nodiscard]] bool add(item& added, base::time_point now, base::duration age = {});
+  [[nodiscard]] bool add_pinned(item& added, base::time_point until);
   void remove(item& removed) noexcept;
+  void note_moved(item& moved) noexcept { queue_of(moved).note_moved(moved); }
   base::time_point pinned_until(const item& pinned) const { return pinned_.time_of(pinned); }
   /// Whether the item's key was recently evicted from the small queue.
   bool is_ghost(const item& added) const;
@@ -59,7 +61,9 @@ class eviction_policy {
   item_heap& queue_of(const item& queued);
   /// The time for the back of a queue. It increases even if the clock has not advanced.
   base::time_point next_time(base::time_point now);
-  void add_ghost(const item& evicted);
+  /// Moves an item from the small queue to the main one, unless the system refuses the memory.
+  bool promote(item& read, base::time_point now);
+  void add_ghost(const item& evicted, std::size_t max_bytes);
 
   // The queues are heaps, because an item from another member must be placed by its age.
   item_heap small_{&item::queue_position};
@@ -67,9 +71,12 @@ class eviction_policy {
   item_heap pinned_{&item::queue_position};
   std::size_t small_bytes_ = 0;
   base::time_point back_{};  ///< The latest result of next_time().
-  /// A hash table with about one slot for each item. A collision replaces the older ghost.
-  std::vector<ghost> ghosts_;
-  std::uint32_t ghost_serial_ = 0;  ///< Counts the ghosts, and wraps around.
+  /// A hash table with about one slot for each item that would fit, if all were like those in the
+  /// small queue. A collision replaces the older ghost.
+  base::pages<ghost> ghosts_;
+  std::size_t ghost_slots_ = 0;
+  std::uint32_t ghost_clock_ = 0;  ///< Advances as entries become ghosts, and wraps around.
+  std::size_t bytes_since_tick_ = 0;
 };
 
 }  // namespace lifering::cache_detail

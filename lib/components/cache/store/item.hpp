@@ -4,10 +4,10 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <string_view>
 
 #include "base/time.hpp"
+#include "cache/store/slot_stack.hpp"
 
 namespace lifering::cache_detail {
 
@@ -18,8 +18,9 @@ namespace lifering::cache_detail {
 struct item {
   std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
   std::string_view value() const { return {key().data() + key_size, value_size}; }
+  std::size_t size() const { return sizeof(item) + key_size + value_size; }
 
-  item* next_in_bucket = nullptr;
+  item* next_in_bucket = nullptr;  ///< It comes first, as compacting_pool requires.
   std::uint32_t hash = 0;
   std::uint32_t value_size = 0;
   std::uint16_t key_size = 0;
@@ -47,23 +48,24 @@ class item_heap {
 
   explicit item_heap(std::uint32_t item::*position) : position_(position) {}
 
-  void add(item& added, base::time_point time);
+  /// Returns false if the system refuses the memory.
+  [[nodiscard]] bool add(item& added, base::time_point time) noexcept;
   void remove(item& removed) noexcept;
   void change(item& entry, base::time_point time) noexcept {
     sift(entry.*position_, {time, &entry});
   }
-  base::time_point time_of(const item& entry) const noexcept {
-    return slots_[entry.*position_].time;
-  }
-  item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().entry; }
+  /// Updates the heap after one of its items was copied to a new address.
+  void note_moved(item& moved) noexcept { at(moved.*position_).entry = &moved; }
+  base::time_point time_of(const item& entry) const noexcept { return at(entry.*position_).time; }
+  item* earliest() const noexcept { return size() == 0 ? nullptr : at(0).entry; }
   std::size_t size() const noexcept { return slots_.size(); }
 
  private:
+  slot& at(std::size_t index) const noexcept { return *static_cast<slot*>(slots_[index]); }
   void sift(std::size_t hole, slot moving) noexcept;
 
   std::uint32_t item::*position_;  ///< The field in which an item keeps its index in this heap.
-  /// Unlike a vector, a deque frees its memory as the items move to another heap.
-  std::deque<slot> slots_;
+  slot_stack slots_{sizeof(slot)};
 };
 
 }  // namespace lifering::cache_detail

@@ -8,11 +8,12 @@
 #pragma once
 
 #include <cstdint>
-#include <memory_resource>
+#include <functional>
 #include <span>
 #include <string_view>
 #include <vector>
 
+#include "cache/store/compacting_pool.hpp"
 #include "cache/store/item.hpp"
 #include "cache/store/key_hash.hpp"
 
@@ -25,17 +26,15 @@ class item_table {
 
   /// The memory that an item requires in the table, beside its key and value. It consists of:
   ///   - The item's header.
-  ///   - The allocator's header, and its average padding.
+  ///   - An allowance for the padding of its slot in the pool.
   ///   - A slot in the heap by expiry.
-  ///   - Three buckets: up to two on average, and one in the outgrown arrays that the pool keeps.
-  static constexpr std::size_t bytes_per_item = sizeof(item) + sizeof(std::size_t) +
-                                                alignof(std::max_align_t) / 2 +
-                                                sizeof(item_heap::slot) + 3 * sizeof(void*);
+  ///   - Three buckets, since a shard's table shrinks when it has more than that for each item.
+  static constexpr std::size_t bytes_per_item =
+      sizeof(item) + 16 + sizeof(item_heap::slot) + 3 * sizeof(void*);
 
   explicit item_table(key_format format = key_format::plain) : format_(format) {}
   item_table(const item_table&) = delete;
   item_table& operator=(const item_table&) = delete;
-  ~item_table();
 
   key_format format() const noexcept { return format_; }
 
@@ -49,20 +48,29 @@ class item_table {
     return find(shard, hashed_key::of(key, format_));
   }
   /// Adds an item. If there is another item with the same key, the caller must erase that one.
-  item& insert(shard_id shard, std::string_view key, std::string_view value, time_point expires);
+  /// Returns null if the system refuses the memory.
+  item* insert(shard_id shard, std::string_view key, std::string_view value, time_point expires);
   void erase(item& erased) noexcept;
+  /// Compacts the items and the buckets; see compacting_pool::compact(). The buckets' holes may
+  /// take another quarter of `max_hole_bytes`. Calls `before_change` before anything in a shard
+  /// moves, and `on_moved` with each item at its new address.
+  void compact(std::size_t max_hole_bytes, std::size_t enough_bytes,
+               const std::function<void(shard_id)>& before_change,
+               const std::function<void(item&)>& on_moved);
 
   item* next_to_expire() const noexcept { return by_expiry_.earliest(); }
   /// Returns the shard's items in the order of their buckets. That order is the same in every run,
   /// unless the shard uses the secret hash function.
   std::vector<item*> items_of(shard_id shard);
+  /// Returns the first item of the cursor's bucket, or null, and advances the cursor.
+  const item* scan(shard_id shard, scan_cursor& cursor);
 
  private:
   /// The hash table of one shard. It is small, so that more of them stay in the CPU's cache.
   struct shard_index {
     item** first_bucket = nullptr;  ///< Allocated from `bucket_pool_`. Null if the shard is empty.
     std::uint32_t size = 0;         ///< The number of items in the shard.
-    std::uint8_t bucket_bits = 0;   ///< There are 2^bucket_bits buckets, and at least `size`.
+    std::uint8_t bucket_bits = 0;   ///< There are 2^bucket_bits buckets.
     /// The shard has switched to SipHash, because its keys collided suspiciously often.
     bool uses_secret_hash = false;
 
@@ -78,18 +86,23 @@ class item_table {
     return index.uses_secret_hash ? secret_hash_of(key) : key.hash;
   }
   [[gnu::cold]] std::uint32_t secret_hash_of(const hashed_key& key) const;
-  /// Redistributes the shard's items over a new array of buckets.
-  void rebuild(shard_id shard, int bucket_bits);
+  /// Returns an item that is in no bucket yet, or null if the system refuses the memory.
+  item* create(shard_id shard, std::string_view key, std::string_view value, time_point expires);
+  /// The pointer to the item in its bucket's chain.
+  item*& link_to(const item& linked) noexcept;
+  /// Redistributes the shard's items over a new array of buckets. If the system refuses the memory,
+  /// the shard keeps its array and its hash function.
+  void rebuild(shard_index& index, int bucket_bits, bool uses_secret_hash);
+  void shrink_buckets(shard_index& index) noexcept;
   void free_buckets(const shard_index& index) noexcept;
 
   const key_format format_;
   /// Hashes the keys of the shards that seem to be under a hash-flooding attack.
   detail::secret_hash secret_hash_;
-  /// Keeps the small arrays of buckets together. Scattered among the items, they would cost each
-  /// lookup a TLB miss. The pool never shrinks, so it passes larger arrays on to the heap.
-  std::pmr::unsynchronized_pool_resource bucket_pool_{
-      {.max_blocks_per_chunk = 1024, .largest_required_pool_block = 256},
-      std::pmr::new_delete_resource()};
+  compacting_pool item_pool_;
+  /// Keeps the arrays of buckets together. Scattered among the items, they would cost each lookup a
+  /// TLB miss.
+  compacting_pool bucket_pool_;
   std::vector<shard_index> shards_;
   item_heap by_expiry_{&item::expiry_position};
 };

@@ -181,14 +181,14 @@ TEST_CASE(
   for (int i = 0; items.size() < 17; ++i) {
     const std::string key = std::to_string(i);
     if (hashed_key::of(key, key_format::plain).hash % 32 != 0) continue;
-    items.push_back(&table.insert(0, key, "", item_table::time_point::max()));
+    items.push_back(table.insert(0, key, "", item_table::time_point::max()));
     REQUIRE(std::ranges::all_of(items, has_public_hash) == (items.size() <= 16));
   }
 }
 
 TEST_CASE("a store queues at most 16384 keys for resending to the backups") {
   register_store entries(8 << 20);
-  entries.keys_to_refresh();
+  entries.set_has_backups(true);
   for (int i = 0; i < 16'385; ++i)
     entries.put(0, std::to_string(i), "");
   entries.put(1, "large", text(3 << 20));

@@ -3,8 +3,12 @@
 #include <random>
 #include <set>
 #include "cache/store/item_table.hpp"
+#include "cache/store/read_gate.hpp"
 #include "register_store.hpp"
 #include "support/catch.hpp"
+
+/// It is null unless the program runs under AddressSanitizer.
+extern "C" [[gnu::weak]] int __asan_address_is_poisoned(const volatile void* address);
 
 namespace lifering_test {
 namespace {
@@ -20,7 +24,7 @@ TEST_CASE("a full memory store evicts the least recently used of its written ent
   CHECK(entries.used().evictions == 1);
 
   CHECK(!entries.put(0, "a", std::string(3000, 'v')));
-  CHECK(entries.keys(0).empty());
+  CHECK(keys_in(entries, 0).empty());
   CHECK(entries.used().bytes == entries.charge_for("c", value));
   entries.clear(2);
   CHECK(entries.used().bytes == 0);
@@ -35,7 +39,6 @@ TEST_CASE("lowering the memory limit evicts immediately, and raising it makes ro
   entries.set_limit(10'000);
   entries.put(0, "d", std::string(1000, 'v'));
   CHECK(entries.used().entries == 3);
-  CHECK(entries.used().key_bytes == 3);
 }
 
 TEST_CASE(
@@ -69,7 +72,7 @@ TEST_CASE("save() and restore() preserve an entry's remaining lifetime") {
   from.put(0, "expired", "1", now);
   from.put(0, "expiring", "2", now + hours{10});
   from.put(0, "lasting", "3");
-  for (const std::string& key : from.keys(0))
+  for (const std::string& key : keys_in(from, 0))
     to.restore(0, key, from.save(0, key));
   CHECK(to.used().entries == 2);
   CHECK(std::chrono::round<hours>(to.find(0, "expiring").value().expires - now) == hours{10});
@@ -88,6 +91,91 @@ TEST_CASE("a full store drops expired entries before it evicts live ones") {
   CHECK(entries.used().entries == 3);
   CHECK(entries.find(0, "oldest"));
   CHECK(entries.find(0, "expiring"));
+}
+
+TEST_CASE("an entry that is moved keeps its value and its expiry, and readers are shut out") {
+  using std::chrono::hours;
+  register_store entries(10'000, 2);
+  auto now = register_store::clock::now();
+  entries.replace_clock([&] { return now; });
+  const std::string value(3000, 'v');
+  entries.put(0, "erased", value);
+  entries.put(1, "moved!", value, now + hours{1});
+  const auto address = [&]() -> const void* { return entries.peek(1, "moved!")->value.data(); };
+  const void* const old_address = address();
+  entries.erase(0, "erased");
+  entries.gate().open(1, lifering::cache_detail::instant::max());
+  entries.put(0, "larger", value + value);
+  CHECK(!entries.gate().enter(1));
+  CHECK(address() != old_address);
+  CHECK(entries.peek(1, "moved!").value().value == value);
+  now += hours{2};
+  entries.put(0, "next", value);
+  CHECK(entries.used().entries == 2);
+  CHECK(entries.used().evictions == 0);
+}
+
+TEST_CASE("readers are shut out of a shard whose buckets are moved") {
+  register_store entries(1000, 3);
+  entries.put(0, "erased", "");
+  entries.put(1, "kept", std::string(100, 'v'));
+  entries.put(2, "other", std::string(200, 'v'));
+  entries.erase(0, "erased");
+  entries.gate().open(2, lifering::cache_detail::instant::max());
+  entries.put(1, "next", "");
+  CHECK(!entries.gate().enter(2));
+  CHECK(entries.find(2, "other"));
+}
+
+TEST_CASE("AddressSanitizer reports the use of an entry that was erased, replaced or moved") {
+  if (__asan_address_is_poisoned == nullptr) return;
+  register_store entries(10'000);
+  const auto put = [&](const char* key, std::size_t size) {
+    entries.put(0, key, std::string(size, 'v'));
+    const char* const value = entries.peek(0, key)->value.data();
+    REQUIRE(!__asan_address_is_poisoned(value));
+    return value;
+  };
+  const char* const replaced = put("small", 10);
+  put("small", 10);
+  CHECK(__asan_address_is_poisoned(replaced));
+  const char* const erased = put("first", 1000);
+  const char* const moved = put("second", 1000);
+  entries.erase(0, "first");
+  CHECK(__asan_address_is_poisoned(erased));
+  put("large", 2000);
+  CHECK(__asan_address_is_poisoned(moved));
+}
+
+TEST_CASE("a scan returns each lasting key, while the table grows, shrinks or changes its hash") {
+  using lifering::cache_detail::hashed_key;
+  enum class change { grow, shrink, collide };
+  const change kind = GENERATE(change::grow, change::shrink, change::collide);
+  register_store entries;
+  const std::string padding(1000, 'k');  // It makes each step of the scan short.
+  std::set<std::string> missing;
+  for (int i = 0; i < 200; ++i)
+    entries.put(0, *missing.insert(padding + std::to_string(i)).first, "");
+  for (int i = 0; kind == change::shrink && i < 3000; ++i)
+    entries.put(0, "other" + std::to_string(i), "");
+
+  int steps = 0;
+  int next = 0;
+  for (lifering::cache_detail::scan_cursor cursor; !cursor.is_done; ++steps) {
+    for (const std::string& key : entries.next_keys(0, cursor))
+      missing.erase(key);
+    for (const int end = next + (kind == change::collide ? 2000 : 700); next < end; ++next) {
+      const std::string key = "other" + std::to_string(next);
+      if (kind == change::shrink) {
+        entries.erase(0, key);
+      } else if (kind == change::grow ? steps < 4
+                                      : hashed_key::of(key, entries.format()).hash % 256 == 0) {
+        entries.put(0, key, "");
+      }
+    }
+  }
+  CHECK(steps > 4);
+  CHECK(missing.empty());
 }
 
 TEST_CASE("a restored entry enters its queue by the time of its last use") {
@@ -132,7 +220,7 @@ TEST_CASE(
     if (const auto dice = random() % 200; dice == 0) {
       const auto count =
           model.remove_if([&](auto& each) { return each.first.back() == key.back(); });
-      REQUIRE(entries.keys(shard).size() == count);
+      REQUIRE(keys_in(entries, shard).size() == count);
       entries.clear(shard);
     } else if (dice < 80) {
       const auto found = entries.find(shard, key);

@@ -23,4 +23,15 @@ struct register_store final : lifering::cache_detail::memory_store {
   }
 };
 
+/// All keys of a shard.
+inline std::vector<std::string> keys_in(lifering::cache_detail::memory_store& store,
+                                        lifering::cache_detail::shard_id shard) {
+  std::vector<std::string> all;
+  for (lifering::cache_detail::scan_cursor cursor; !cursor.is_done;) {
+    for (std::string& key : store.next_keys(shard, cursor))
+      all.push_back(std::move(key));
+  }
+  return all;
+}
+
 }  // namespace lifering_test

@@ -917,6 +917,24 @@ TEST_CASE(
   CHECK(world.hosts[0].entries.used().entries == 1);
 }
 
+TEST_CASE("a shard whose keys are listed in several steps moves completely during writes") {
+  shard_simulator world(1, simulated(1), 1);
+  const auto key_of = [](int number) { return std::string(1000, 'k') + std::to_string(number); };
+  for (int i = 0; i < 600; ++i)
+    world.submit(0, key_of(i), "first");
+  world.run_for(100ms);
+  world.bytes_per_second = 500'000;
+  world.start(1);
+  for (int i = 0; i < 300; ++i) {
+    world.submit(0, key_of(3 * i), i % 2 == 0 ? "" : "second");
+    world.run_for(5ms);
+  }
+  world.run_until_balanced();
+  REQUIRE(world.hosts[1].entries.used().entries > 100);
+  world.bytes_per_second = 0;
+  world.verify(loss::forbidden);
+}
+
 TEST_CASE("a move over slow links sends each entry once") {
   shard_simulator world(1, simulated(2), 3);
   for (int i = 0; i < 16; ++i)
