@@ -1,6 +1,4 @@
 // The limits, errors and reports of the I/O drivers node_driver and cache_driver.
-#include <malloc.h>
-
 #include <asio/ip/tcp.hpp>
 #include <asio/post.hpp>
 #include <lifering/testing.hpp>
@@ -13,15 +11,6 @@
 #include "support/eventually.hpp"
 #include "support/log_recorder.hpp"
 #include "support/own_host.hpp"
-
-#if defined(__GLIBC__)
-static std::atomic<int> heap_trims = 0;
-
-/// Replaces glibc's function, to count the calls.
-extern "C" int malloc_trim(std::size_t) noexcept {
-  return ++heap_trims;
-}
-#endif
 
 namespace lifering::cache_detail::node_driver_test {
 namespace {
@@ -353,26 +342,6 @@ TEST_CASE("a destroyed cache releases its loader, even if a load is still pendin
   CHECK(database.use_count() == 1);
   CHECK(to_string(cache_options{.expiry = 5ms, .loaders = 7}) == "expiry 5 ms, 7 loaders");
 }
-
-#if defined(__GLIBC__)
-TEST_CASE("the heap is trimmed each time that values of 128 KiB or more add up to 32 MiB") {
-  nodes_in_memory nodes;
-  started_member member(nodes.options_of("a"));
-  cache_node node(member, long_timeouts());
-  const auto uncached = [](const std::string& size) {
-    return loaded(std::string(std::stoul(size), 'v'), 0ms);
-  };
-  cache values(node, "values", uncached, {.near_time = {}, .load_timeout = long_wait});
-  for (const int trims : {heap_trims + 1, heap_trims + 2}) {
-    for (const int size : {(128 << 10) - 1, 8 << 20, 8 << 20, 8 << 20, (8 << 20) - (128 << 10)})
-      values.get(std::to_string(size)).or_throw();
-    std::this_thread::sleep_for(400ms);  // Longer than the delay of a trim.
-    CHECK(heap_trims == trims - 1);
-    values.get(std::to_string(128 << 10)).or_throw();
-    CHECK(eventually([&] { return heap_trims == trims; }));
-  }
-}
-#endif
 
 }  // namespace
 }  // namespace lifering::cache_detail::node_driver_test

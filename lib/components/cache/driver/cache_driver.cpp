@@ -1,9 +1,5 @@
 #include "cache/driver/cache_driver.hpp"
 
-#if defined(__GLIBC__)
-#include <malloc.h>
-#endif
-
 #include <algorithm>
 #include <asio/post.hpp>
 #include <future>
@@ -16,12 +12,6 @@ namespace {
 /// How long a large entry stays in the near cache after its expiry. If the value is still the same
 /// at the next lookup, the key's owner then need not send it again.
 constexpr duration revalidation_time = std::chrono::minutes{10};
-
-/// malloc_trim() is called when values of at least this size have added up to `trim_after_bytes`,
-/// and no further one has come for `trim_delay`.
-[[maybe_unused]] constexpr std::size_t large_value_size = 128 << 10;
-[[maybe_unused]] constexpr std::size_t trim_after_bytes = std::size_t{32} << 20;
-[[maybe_unused]] constexpr duration trim_delay = milliseconds{300};
 
 }  // namespace
 
@@ -78,7 +68,6 @@ void cache_driver::stop() {
   post_and_wait([this] {
     single_flight_.abandon_loads();
     timer_.reset();
-    trim_timer_.reset();
     const base::unique_lock lock(mutex_);
     takes_input_ = false;
     for (const auto& each : std::exchange(changes_, {}))
@@ -314,7 +303,6 @@ void cache_driver::run_loader(const std::vector<pending_load>& loads) {
 void cache_driver::complete_get(single_flight::caller_id to, result<std::string> outcome,
                                 bool is_hit) {
   ++(is_hit ? hits_.local() : misses_);
-  trim_after_large_values(bytes_of(outcome).size());
   const auto found = std::prev(waiting_.upper_bound(to));
   waiting_call& call = *found->second;
   call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first_caller)].position] =
@@ -323,22 +311,6 @@ void cache_driver::complete_get(single_flight::caller_id to, result<std::string>
   host_.callers -= call.counted_keys.exchange(0);
   call.done->complete(std::move(call.keys.values));
   waiting_.erase(found);
-}
-
-// Schedules a malloc_trim() after a burst of large values. glibc keeps freed memory in a separate
-// arena for each thread. After such a burst, the arenas together can hold several times the cache's
-// memory limit, until malloc_trim() returns it to the system.
-void cache_driver::trim_after_large_values([[maybe_unused]] std::size_t size) {
-#if defined(__GLIBC__)
-  if (size < large_value_size || (untrimmed_bytes_ += size) < trim_after_bytes || !trim_timer_)
-    return;
-  trim_timer_->expires_after(trim_delay);
-  trim_timer_->async_wait([self = shared_from_this()](std::error_code canceled) {
-    if (canceled) return;
-    self->untrimmed_bytes_ = 0;
-    self->pool_.post([] { ::malloc_trim(0); });
-  });
-#endif
 }
 
 load_id cache_driver::near_version(const std::string& key) {

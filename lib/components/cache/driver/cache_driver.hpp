@@ -174,8 +174,6 @@ class cache_driver final : single_flight::effects,
   shard_id shard_of(std::string_view key) const {
     return cache_detail::shard_of(key, node().settings());
   }
-  /// Notes the size of a returned value. After many large values, it schedules a malloc_trim().
-  void trim_after_large_values(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
   void add_metrics(std::vector<metric>& all) override;
 
@@ -210,10 +208,6 @@ class cache_driver final : single_flight::effects,
   /// Whether we have ever put a large value into the near cache. Until then near_version() can skip
   /// its lookup, because owners always resend small values, whatever version we have.
   bool has_large_near_entry_ = false;
-  /// Starts malloc_trim() after a burst of large values. It is empty after stop().
-  std::optional<asio::steady_timer> trim_timer_{std::in_place, node().io()};
-  /// The total size of the large values returned since the last malloc_trim().
-  std::size_t untrimmed_bytes_ = 0;
 
   base::thread_pool pool_{"lifering-loader"};
 };
