@@ -1,4 +1,5 @@
 # The tutorial's project adds this directory with add_subdirectory(). lifering's own build lists the programs in ../CMakeLists.txt.
+find_package(nlohmann_json REQUIRED)
 find_package(PostgreSQL REQUIRED)
 
 function(add_service name source)
@@ -8,6 +9,6 @@ function(add_service name source)
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 endfunction()
 
-add_service(user_cache user_cache.cpp lifering::cache)
+add_service(user_cache user_cache.cpp lifering::cache nlohmann_json::nlohmann_json)
 add_service(route_tenants route_tenants.cpp lifering::balancer)
 add_service(shop shop/shop.cpp lifering::cache lifering::balancer PostgreSQL::PostgreSQL)

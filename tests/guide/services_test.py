@@ -91,6 +91,18 @@ def carts_are_filled():
             assert set(request_via_proxy("GET", "/cart", tenant).splitlines()[1:]) == items, f"the cart of {tenant} has lost items"
 
 
+def check_values_of_other_versions():
+    """The example tolerates an unknown and a missing field, and treats a value that it can't decode as a miss."""
+    follow("""\
+$ build/user_cache_writer newer '{"name": "Newer", "loaded_by": "v3", "age": 36}' older '{"name": "Older"}' changed '{"name": 7}' garbled '{"na'
+$ for id in newer older changed garbled; do curl 127.0.0.2:8080/users/$id; done
+the profile of Newer, loaded by v3
+the profile of Older, loaded by unknown
+the profile of changed, loaded by shop-2
+the profile of garbled, loaded by shop-2
+""")
+
+
 def check_cache_page():
     for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "cache_node_options::bind"), (8080, "options::service"):
         with socket.create_server(("127.0.0.9", port)):
@@ -106,6 +118,7 @@ def follow_page():
         with carts_are_filled() if "lifering rolling" in block else contextlib.nullcontext():
             follow(block)
     if PAGE.name == "cache.md":
+        check_values_of_other_versions()
         follow("$ services/run stop shop-1 shop-2 shop-3\n")
         check_cache_page()
 
