@@ -70,7 +70,7 @@ class anti_entropy {
   base::time_point next_deadline() const noexcept;
 
   /// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
-  /// exchange is running.
+  /// exchange with a peer is running.
   void exchange_whole_views(member_index peer);
 
  private:
