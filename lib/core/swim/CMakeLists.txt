@@ -1,7 +1,8 @@
 lifering_layer(swim
   SOURCES
     protocol.cpp
-    membership/admission.cpp membership/anti_entropy.cpp membership/disseminator.cpp
+    membership/address_rules.cpp membership/admission.cpp membership/anti_entropy.cpp
+    membership/candidates.cpp membership/disseminator.cpp
     membership/failure_detector.cpp membership/flap_damping.cpp membership/leaver.cpp
     membership/local_member.cpp membership/membership.cpp membership/prober.cpp
     membership/stream_handler.cpp

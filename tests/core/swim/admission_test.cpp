@@ -1,9 +1,8 @@
 // Admission: an unknown process must ack a ping at its advertised address before it is gossiped.
-#include "swim/membership/admission.hpp"
-
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
+#include "swim/membership/candidates.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/newcomer.hpp"
 #include "swim/support/test_cluster.hpp"
@@ -56,10 +55,10 @@ TEST_CASE("an unresponsive candidate is rejected with a reason after half the st
   CHECK(sent_rejection(tested)->detail ==
         "the advertised address 10.0.0.77:7946 did not respond over UDP or TCP (host down or "
         "blocked by a firewall). Advertise an address that other members can reach");
-  CHECK(pings_for(tested, process).size() == admission::max_tries);
+  CHECK(pings_for(tested, process).size() == candidate_list::max_tries);
   CHECK(tested.count(event_kind::joined) == 0);
   tested.run_for(10s);
-  CHECK(pings_for(tested, process).size() == admission::max_tries);
+  CHECK(pings_for(tested, process).size() == candidate_list::max_tries);
   CHECK(tested.count(event_kind::joined) == 0);
 }
 
@@ -94,7 +93,7 @@ TEST_CASE("a candidate whose port is closed is rejected after a quarter of the t
   const auto start = tested.now();
   const bool enough = GENERATE(true, false);
   request_by_stream(tested, process);
-  for (unsigned i = 0; i < admission::closed_ports_needed - (enough ? 0 : 1); ++i)
+  for (unsigned i = 0; i < candidate_list::closed_ports_needed - (enough ? 0 : 1); ++i)
     tested.handle(port_closed{process.address});
   tested.handle(port_closed{*endpoint::parse("10.0.0.77:1")});  // This is another process's port.
   tested.run_to(start + 1293ms);
@@ -114,7 +113,7 @@ TEST_CASE("with a custom transport, a rejection message mentions that transport 
   const record_fields process = newcomer();
   const bool is_port_closed = GENERATE(false, true);
   request_by_stream(tested, process);
-  for (unsigned i = 0; is_port_closed && i < admission::closed_ports_needed; ++i)
+  for (unsigned i = 0; is_port_closed && i < candidate_list::closed_ports_needed; ++i)
     tested.handle(port_closed{process.address});
   tested.run_for(5s);
   REQUIRE(sent_rejection(tested));

@@ -156,7 +156,7 @@ void broadcaster::pull(member_index id, delivery_state& delivery) {
                      base::to_milliseconds(shared_.uptime())};
 }
 
-void broadcaster::on_pull(member_index peer, const broadcast_pull& request, bool is_proven) {
+void broadcaster::on_pull(member_index peer, const broadcast_pull& request, trust_level trust) {
   const auto is_requested = [&request](const broadcast_queue::entry& kept) {
     return kept.content.origin == request.origin && kept.content.origin_epoch == request.epoch;
   };
@@ -176,7 +176,7 @@ void broadcaster::on_pull(member_index peer, const broadcast_pull& request, bool
       response = &shared_.datagram(peer);
     }
     response->broadcasts.push_back(kept.as_of(shared_.now()));
-    if (!is_proven) return;
+    if (trust < trust_level::vouch) return;
   }
 }
 

@@ -28,9 +28,10 @@ class broadcaster {
   completed send(const send_command& command);
 
   void on_broadcast(const broadcast& received);
-  /// Resends the broadcasts that a peer has missed. If the request may be forged (`is_proven` is
-  /// false), only one broadcast is sent, so that an attacker can't use us to flood that peer.
-  void on_pull(member_index peer, const broadcast_pull& request, bool is_proven);
+  /// Resends the broadcasts that a peer has missed. If the request may be forged (`trust` is
+  /// below `vouch`), only one broadcast is sent, so that an attacker can't use us to flood that
+  /// peer.
+  void on_pull(member_index peer, const broadcast_pull& request, trust_level trust);
 
   /// Called when a member's record was stored, which may reveal broadcasts that we have missed.
   /// `unknown` is true if the member's name was not in the table before.

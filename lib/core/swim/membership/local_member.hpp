@@ -18,6 +18,7 @@
 #include <utility>
 #include <vector>
 
+#include "swim/membership/classified_sender.hpp"
 #include "swim/membership/failure_detector.hpp"
 #include "swim/membership/flap_damping.hpp"
 #include "swim/state/shared_state.hpp"
@@ -57,8 +58,9 @@ class local_member {
   /// Starts to ping this other process with our name, to decide which of the two keeps the name.
   void on_rival(const record_ptr& rival);
   /// Returns true if the ack responds to our ping to another process with our name.
-  /// An ack from an address to which we sent no such ping counts only if `is_proven`.
-  bool on_ack(const ack& response, const sender& from, const endpoint& source, bool is_proven);
+  /// An ack from an address to which we sent no such ping doesn't count if `via` is
+  /// origin::other_address.
+  bool on_ack(const ack& response, const sender& from, const endpoint& source, origin via);
   /// The member at `seed` has sent this rejection, because it lists another process under our name.
   void on_name_in_use(const endpoint& seed, const packet& rejected);
   /// A process that knows of no running rival has responded, so we are not isolated. It is a member

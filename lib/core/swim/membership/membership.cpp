@@ -17,6 +17,37 @@ std::size_t replacement_class(const swim::record& record) noexcept {
 
 }  // namespace
 
+// What a record would change.
+
+bool membership::is_excluded(const record& incoming) const noexcept {
+  const member_index id = shared_.table.find(incoming.name());
+  return id != no_member && id != shared_.self_index() &&
+         excludes(shared_.record_of(id).epoch, incoming.epoch);
+}
+
+bool membership::adds_member(const record& incoming) const noexcept {
+  const member_index id = shared_.table.find(incoming.name());
+  if (id == no_member || id == shared_.self_index()) return id == no_member;
+  const member_entry& known = shared_.table.at(id);
+  if (incoming.epoch != known.record->epoch) return !is_excluded(incoming);
+  return !known.present() && precedence{incoming.epoch, incoming.incarnation} > known.precedence();
+}
+
+bool membership::has_moved(const record& incoming) const noexcept {
+  const member_index id = shared_.find_epoch(incoming);
+  if (!shared_.is_present(id)) return false;
+  const record& known = shared_.record_of(id);
+  return incoming.incarnation > known.incarnation && incoming.address != known.address;
+}
+
+bool membership::keeps_name(member_index id) const noexcept {
+  // A suspect may only be paused. Its protection has a time limit, because an isolated member keeps
+  // its peers suspected indefinitely. Evidence: the scenario duplicate-during-short-pause.
+  return shared_.is_alive(id) ||
+         (shared_.is_present(id) &&
+          shared_.now() - shared_.table.at(id).since < shared_.timing.tolerated_outage);
+}
+
 // Gossip.
 
 void membership::apply(const update& item, member_index from) {

@@ -26,6 +26,17 @@ class membership {
              record_handler on_record)
       : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
 
+  /// Whether our entry for a peer's name keeps this record out; see excludes().
+  bool is_excluded(const record& incoming) const noexcept;
+  /// Whether the record would add a member: an unknown name, a higher generation, or a failed
+  /// member's refutation.
+  bool adds_member(const record& incoming) const noexcept;
+  /// Whether the record gives a present member another address.
+  bool has_moved(const record& incoming) const noexcept;
+  /// Whether member `id` keeps its name against a new process: it is alive, or has been a suspect
+  /// for less than `tolerated_outage`.
+  bool keeps_name(member_index id) const noexcept;
+
   /// Applies a gossiped update. `from` is the sender's index, or no_member.
   void apply(const update& item, member_index from);
 
