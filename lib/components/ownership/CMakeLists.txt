@@ -2,7 +2,8 @@
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
 lifering_layer(ownership_machine
-  SOURCES group_state.cpp key_machine.cpp leases.cpp own_session.cpp reachability.cpp records.cpp session_table.cpp)
+  SOURCES group_state.cpp handler_lanes.cpp key_machine.cpp key_tenure.cpp leases.cpp own_session.cpp
+    reachability.cpp records.cpp session_table.cpp)
 
 lifering_layer(ownership SOURCES ownership.cpp driver.cpp stores/file.cpp LINKS lifering)
 

@@ -1,6 +1,7 @@
 #include "ownership/key_machine.hpp"
 
 #include <algorithm>
+#include <array>
 #include <bit>
 #include <tuple>
 
@@ -18,38 +19,16 @@ constexpr duration max_start_pause = 2s;
 /// For how long the status mentions a handler that has failed.
 constexpr duration error_shown_for = 5s;
 
-/// The range of the backoff after `release` has failed. The key serves requests in the meantime.
-constexpr duration min_release_pause = 1s;
-constexpr duration max_release_pause = 20s;
-/// The range of the backoff after `release` has failed while its shard is blocked for a move. It is
-/// short, because the key serves no requests in the meantime.
-constexpr duration min_blocked_pause = 20ms;
-constexpr duration max_blocked_pause = 500ms;
-
-/// How often a failing `release` is tried before the move of its shard is postponed. We retry
-/// because postponing is costly: the keys that were already released must be acquired again.
-constexpr unsigned max_release_attempts = 3;
-/// A failed `release` gets those quick retries only if it has failed within this time, or if other
-/// calls have succeeded meanwhile. Otherwise the failure is unlikely to be transient.
-constexpr duration max_quick_failure = 300ms;
-
-/// When a shard begins to move, it blocks new requests for about this long before it admits them
-/// again; see toggle_gate().
-constexpr duration first_gate_period = 80ms;
-
-/// Urgent handler calls (`stop`, and `release` during a leave) count as hung after `max_calls`
-/// times this duration, and then no longer hold up other calls. Each hung call may occupy a thread,
-/// so at worst we need about one more thread per millisecond.
-constexpr duration time_per_hung_call = 1ms;
-/// During a leave, a `release` call gets at least this time before it counts as hung, unless
-/// another call is hung already.
-constexpr duration first_hung_call_after = 1s;
-/// The most hung calls of `acquire` that are exempt from the limit on concurrent calls. Without
-/// this bound, clients could cause any number of hung calls by their choice of keys.
-constexpr std::size_t max_hung_acquires = 1024;
-
 std::string name_of(handler_kind kind) {
   return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
+}
+
+/// The stage in which a key begins its way through a lane.
+key_stage first_stage_in(lane_id id, key_stage current) {
+  if (id == acquire_lane) return key_stage::acquiring;
+  if (id == restart_lane) return key_stage::starting;
+  if (id == stop_lane) return key_stage::stopping;
+  return current == key_stage::paused ? key_stage::releasing : key_stage::draining;
 }
 
 /// When to check again whether the running requests of a key have ended, since nothing notifies us
@@ -83,12 +62,6 @@ key_machine::key_machine(const settings& given, leases& shards, base::rng random
       exhausted_(given.shard_bits),
       occupied_(given.shard_bits) {}
 
-void key_machine::backoff::note_failure(time_point now, duration least, duration most) {
-  ++failures;
-  pause = std::min(std::max(2 * pause, least), most);
-  until = now + pause;
-}
-
 // --- Inputs ---
 
 void key_machine::enter(request_id id, std::string_view key, time_point now, time_point deadline) {
@@ -117,8 +90,7 @@ void key_machine::keep_active(std::string_view key, time_point now) {
 void key_machine::deactivate(std::string_view key, time_point now) {
   key_state& state = find_or_add(key);
   state.is_kept_active = false;
-  if (state.tenure && !std::exchange(state.tenure->is_deactivated, true))
-    state.tenure->release_backoff = {};
+  if (state.tenure) state.tenure->deactivate();
   advance_key(state, now);
 }
 
@@ -126,55 +98,34 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
                                    time_point now) {
   follow_lease(now);
   key_state& key = find_or_add(data.key);
-  LIFERING_CHECK(key.tenure && key.tenure->data.get() == &data && handler_in(key.tenure->stage));
-  tenure_state& tenure = *key.tenure;
+  LIFERING_CHECK(key.tenure && key.tenure->data().get() == &data && key.tenure->handler());
+  key_tenure& tenure = *key.tenure;
+  const handler_kind ended = *tenure.handler();
   --running_calls_;
   stuck_keys_.erase(data.key);
   if (!outcome) {
     ++counters_.failed;
-    log(notice::kind::handler_failed, "The " + name_of(*handler_in(tenure.stage)) +
-                                          " handler failed for key " + base::quoted(data.key) +
-                                          ": " + outcome.message());
+    log(notice::kind::handler_failed, "The " + name_of(ended) + " handler failed for key " +
+                                          base::quoted(data.key) + ": " + outcome.message());
   }
 
-  switch (tenure.stage) {
-    case stage::acquiring:
-      if (!outcome) {
-        note_start_failure(key, outcome, now);
-        leave_lane(tenure, stage::paused, now);
-        end_tenure(key);
-        break;
-      }
-      if (tenure.status != tenure_status::lost && ++counters_.acquired == 1) recent_error_ = {};
-      if (data.is_live) {
-        call_handler(key, stage::starting, now);
-      } else {
-        leave_lane(tenure, stage::paused, now);
-      }
-      break;
-    case stage::starting:
-      if (!outcome) {
-        note_start_failure(key, outcome, now);
-        call_handler(key, stage::stopping, now);
-        break;
-      }
-      leave_lane(tenure, stage::active, now);
-      tenure.used_at = now;
-      key.start_backoff = {};
-      // The requests that have waited for this start are admitted, even if the shard is draining by
-      // now.
-      if (data.is_live && shard_at(key.shard).phase != shard_phase::closing) admit_all(key);
-      break;
-    case stage::releasing:
-      if (outcome) return release_succeeded(key, now);
-      release_failed(key, outcome, now);
-      break;
-    default:
-      if (tenure.lane == release_lane && data.is_live && needs_release(key, now)) {
-        call_handler(key, stage::releasing, now);
-      } else {
-        leave_lane(tenure, stage::paused, now);
-      }
+  const duration took = now - tenure.since();
+  if (!outcome && tenure.is_starting()) note_start_failure(key, outcome, now);
+  const bool is_release_due = key.lane() == release_lane && needs_release(key, now);
+  set_stage(key, tenure.stage_after_handler(static_cast<bool>(outcome), is_release_due), now);
+
+  if (ended == handler_kind::acquire && !outcome) {
+    end_tenure(key);
+  } else if (ended == handler_kind::acquire) {
+    if (!tenure.is_lost() && ++counters_.acquired == 1) recent_error_ = {};
+  } else if (ended == handler_kind::start && outcome) {
+    key.start_backoff = {};
+    // The requests that have waited for this start are admitted, even if the shard is draining by
+    // now.
+    if (data.is_live && shard_at(key.shard).move.phase() != shard_phase::closing) admit_all(key);
+  } else if (ended == handler_kind::release) {
+    if (outcome) return release_succeeded(key, now);
+    release_failed(key, outcome, took, now);
   }
   advance_key(key, now);
 }
@@ -185,11 +136,7 @@ time_point key_machine::advance(time_point now) {
   if (now >= release_deadline()) abandon_unreleased_keys(now);
   while (first_time_in(timers_) <= now)
     advance_key(*timers_.begin()->second, now);
-  for (const lane_id id : all_lanes) {
-    for (auto& running = lanes_[id].running; now >= oldest_call_hung_at(id);
-         ++lanes_[id].hung_count)
-      running.extract(running.begin()).mapped()->tenure->running_entry.reset();
-  }
+  lanes_.note_hung_calls(has_deadline(), now);
   begin_moves(leases_.shards_to_release(now), now);
   if (!exhausted_.empty()) begin_moves(exhausted_, now);
 
@@ -198,8 +145,9 @@ time_point key_machine::advance(time_point now) {
   for (auto each = moving_shards_.begin(); each != moving_shards_.end();)
     next = earliest_after(now, {next, advance_move(*each++, now)});
   for (const lane_id id : all_lanes) {
-    start_queued_calls(id, now);
-    next = earliest_after(now, {next, oldest_call_hung_at(id)});
+    for (const lane_priority priority : {with_requests, without_requests, release_retry})
+      start_queued_calls({id, priority}, now);
+    next = earliest_after(now, {next, lanes_.next_hung_at(id, has_deadline())});
   }
   // Expire requests last, so that even one with a timeout of 0 first triggers `acquire` above.
   while (first_time_in(request_deadlines_) <= now) {
@@ -214,7 +162,6 @@ time_point key_machine::advance(time_point now) {
 
 // --- The lease and the shards ---
 
-/// Calls `change` with each key of the shard that has a tenure, and advances every key.
 template <class Change>
 void key_machine::visit_keys(shard_state& shard, time_point now, Change change) {
   for (auto each = shard.keys.begin(); each != shard.keys.end();) {
@@ -253,12 +200,8 @@ void key_machine::follow_lease(time_point now) {
                                            std::to_string(counters_.active) +
                                            " keys until the lease is renewed.");
     }
-    for (shard_state& shard : shard_states_) {
-      visit_keys(shard, now, [this](key_state& key) {
-        key.tenure->data->is_live = false;
-        request_stop(*key.tenure);
-      });
-    }
+    for (shard_state& shard : shard_states_)
+      visit_keys(shard, now, [this](key_state& key) { key.tenure->invalidate(out_.stops); });
   }
   if (now >= valid_until()) return;
   validity_->restart(valid_until());
@@ -266,7 +209,7 @@ void key_machine::follow_lease(time_point now) {
   followed_revision_.reset();
   for (shard_state& shard : shard_states_) {
     // No `release` could run without a lease, so restart the timeout of the shard's move.
-    if (shard.phase == shard_phase::closing) shard.since = now;
+    shard.move.restart_closing_timeout(now);
     visit_keys(shard, now);
   }
 }
@@ -293,19 +236,17 @@ void key_machine::follow_shards(time_point now) {
   }
 }
 
-void key_machine::set_phase(shard_id id, shard_phase phase, time_point now) {
+void key_machine::set_phase(shard_id id, shard_phase phase, time_point now,
+                            const std::string* unreleased_key) {
   shard_state& shard = shard_at(id);
-  shard.since = now;
-  shard.unreleased_key = nullptr;
-  if (phase == shard_phase::not_held || phase == shard_phase::open) {
-    moving_shards_.erase(id);
-    shard.slowest_release = {};
-  } else {
+  base::unique_lock lock(shard.mutex);
+  shard.move.set_phase(phase, now, unreleased_key);
+  lock.unlock();
+  if (shard.move.is_moving()) {
     moving_shards_.insert(id);
+  } else {
+    moving_shards_.erase(id);
   }
-  const base::unique_lock lock(shard.mutex);
-  shard.phase = phase;
-  shard.is_gate_closed = phase == shard_phase::not_held || phase == shard_phase::closing;
 }
 
 // --- Moves ---
@@ -323,7 +264,7 @@ void key_machine::abandon_unreleased_keys(time_point now) {
   const std::uint64_t lost_before = counters_.lost;
   leases_.held().for_each([&](shard_id id) {
     shard_state& shard = shard_at(id);
-    if (shard.phase == shard_phase::closing && shard.tenures_held == 0) return;
+    if (shard.move.phase() == shard_phase::closing && shard.tenures_held == 0) return;
     set_phase(id, shard_phase::closing, now);
     visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
   });
@@ -340,21 +281,10 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   const auto count = [&](const shard_state& shard) {
     // Count only the shards that have just begun to drain. A shard that is waiting for long
     // requests is left out, so that it doesn't keep other shards from starting to move.
-    if (shard.phase == shard_phase::draining && shard.gate_toggles <= 1)
-      draining += shard.tenures_held;
+    if (shard.move.has_just_begun()) draining += shard.tenures_held;
   };
-  const lane& releases = lanes_[release_lane];
-  // Hung `release` calls count as waiting work, so that we start no more moves while the
-  // application's database hangs. With a deadline, as in a leave, the moves must continue anyway.
-  const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
-  const std::size_t capacity = free_capacity(release_lane, now);
-  const std::size_t max_keys =
-      std::max(pace_.limit(now).keys, has_deadline() ? settings_.max_calls : 0);
   const auto is_full = [&] {
-    const std::size_t waiting = releases.queues[with_requests].size() +
-                                releases.queues[without_requests].size() + hung_calls;
-    return !leases_.conflict_since() &&
-           (waiting >= capacity || releases.running.size() + waiting + draining >= max_keys);
+    return !lanes_.needs_more_releases(draining, has_deadline(), now) && !leases_.conflict_since();
   };
   for (const shard_id id : moving_shards_)
     count(shard_at(id));
@@ -362,7 +292,8 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
 
   const auto try_begin = [&](shard_id id) {
     const shard_state& shard = shard_at(id);
-    if (has_deadline() ? !shard.is_served() : shard.phase != shard_phase::open) return false;
+    if (has_deadline() ? !shard.move.is_served() : shard.move.phase() != shard_phase::open)
+      return false;
     begin_move(id, now);
     count(shard);
     return true;
@@ -376,25 +307,22 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
 
 void key_machine::begin_move(shard_id id, time_point now) {
   set_phase(id, shard_phase::draining, now);
-  shard_at(id).gate_toggles_at = now;
-  shard_at(id).gate_toggles = 0;
   drain(id, now);
 }
 
-/// Does what is due for a moving shard, and returns when to call this function again.
 time_point key_machine::advance_move(shard_id id, time_point now) {
   shard_state& shard = shard_at(id);
-  if (shard.phase == shard_phase::deferred) {
+  if (shard.move.phase() == shard_phase::deferred) {
     if (!leases_.shards_to_release(now).contains(id) && !exhausted_.contains(id))
       set_phase(id, shard_phase::open, now);
     return base::never;
   }
-  if (shard.phase == shard_phase::draining) {
+  if (shard.move.phase() == shard_phase::draining) {
     const time_point next = drain(id, now);
-    if (shard.phase == shard_phase::draining) return next;
+    if (shard.move.phase() == shard_phase::draining) return next;
   }
   if (shard.tenures_held == 0) {
-    if (now < shard.no_move_before) return shard.no_move_before;
+    if (now < shard.move.held_until()) return shard.move.held_until();
     set_phase(id, shard_phase::not_held, now);
     shard.term = 0;
     leases_.released(id);
@@ -405,14 +333,12 @@ time_point key_machine::advance_move(shard_id id, time_point now) {
   if (leases_.is_leaving()) moving_shards_.erase(id);
   if (has_deadline() || !has_lease_) return base::never;
 
-  // Add the duration of the slowest `release` to the timeout, so that even a shard whose keys are
-  // slow to release moves eventually.
-  const time_point deadline = shard.since + settings_.release_timeout + shard.slowest_release;
+  const time_point deadline = shard.move.closing_deadline(settings_.release_timeout);
   if (now < deadline) return deadline;
   const auto oldest_call = std::ranges::min_element(shard.keys, {}, [](const auto& each) {
     const auto& tenure = each.second.tenure;
-    if (!tenure || tenure->status == tenure_status::lost) return std::tuple(2, time_point{});
-    return std::tuple(handler_in(tenure->stage) ? 0 : 1, tenure->since);
+    if (!tenure || tenure->is_lost()) return std::tuple(2, time_point{});
+    return std::tuple(tenure->handler() ? 0 : 1, tenure->since());
   });
   defer_move(oldest_call->second, now);
   return base::never;
@@ -425,69 +351,47 @@ duration key_machine::drain_time_limit(time_point since) const {
   return std::min(settings_.release_timeout, (release_deadline() - since) / 2);
 }
 
-/// Checks whether the requests that are running on the shard's keys have ended or timed out. If so,
-/// it begins to release the keys (phase `closing`). Otherwise it returns when to check again.
 time_point key_machine::drain(shard_id id, time_point now) {
   shard_state& shard = shard_at(id);
   const auto is_busy = [this](const auto& each) {
     const auto& tenure = each.second.tenure;
-    if (!tenure || tenure->status == tenure_status::lost) return false;
-    if (tenure->stage <= stage::starting) return !is_stuck(each.second);
-    return tenure->data->has_valid_guards();
+    if (!tenure || tenure->is_lost()) return false;
+    if (tenure->is_starting()) return !is_stuck(each.second);
+    return tenure->data()->has_valid_guards();
   };
-  const auto has_late_requests = [](const auto& each) {
-    return each.second.tenure && each.second.tenure->data->late_guards > 0;
+  const auto has_late_requests = [&shard] {
+    return std::ranges::any_of(shard.keys, [](const auto& each) {
+      return each.second.tenure && each.second.tenure->data()->late_guards > 0;
+    });
   };
+  const duration limit = drain_time_limit(shard.move.since());
+  // The lock keeps a new request from being admitted between the check and the closing of the gate.
   base::unique_lock lock(shard.mutex);
-  // A draining shard still admits some requests during the first half of `limit`. If one of those
-  // late requests is still running at the deadline, we wait half of `limit` longer for it.
-  const duration limit = drain_time_limit(shard.since);
-  time_point deadline = shard.since + limit;
-  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_requests)) deadline += limit / 2;
-  const bool is_drained = now >= deadline || std::ranges::none_of(shard.keys, is_busy);
-  if (is_drained) shard.is_gate_closed = true;
-  lock.unlock();
-  if (!is_drained) {
-    if (now >= shard.gate_toggles_at) toggle_gate(shard, now);
-    return std::min({next_drain_poll(shard.since, now), shard.gate_toggles_at, deadline});
+  const time_point deadline = shard.move.drain_deadline(limit, now, has_late_requests);
+  if (now < deadline && std::ranges::any_of(shard.keys, is_busy)) {
+    const bool toggles = now >= shard.move.gate_toggles_at();
+    if (toggles) shard.move.toggle_gate(limit, now, random_);
+    lock.unlock();
+    if (toggles) visit_keys(shard, now);
+    return std::min(
+        {next_drain_poll(shard.move.since(), now), shard.move.gate_toggles_at(), deadline});
   }
-
-  set_phase(id, shard_phase::closing, now);
+  shard.move.set_phase(shard_phase::closing, now);
+  lock.unlock();
   visit_keys(shard, now, [&](key_state& key) {
-    key.tenure->release_backoff = {};
-    if (key.tenure->stage != stage::acquiring) return invalidate_guards(key);
+    key.tenure->forget_release_failures();
+    if (key.tenure->stage() != key_stage::acquiring) return invalidate_guards(key);
     mark_lost(key, now);  // A key that is still being acquired has no state to save.
   });
   return base::never;
-}
-
-// Makes a draining shard alternate between blocking new requests and admitting them. Blocking all
-// the time could deadlock: a running request in shard A may wait for a new request to shard B, and
-// one in B for a new request to A. The periods are random, so one of the shards soon admits
-// requests while the other blocks. After half of the drain time, the shard blocks permanently.
-void key_machine::toggle_gate(shard_state& shard, time_point now) {
-  const time_point half_time = shard.since + drain_time_limit(shard.since) / 2;
-  const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
-  const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
-  shard.gate_toggles_at =
-      now >= half_time
-          ? base::never
-          : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
-  ++shard.gate_toggles;
-  base::unique_lock lock(shard.mutex);
-  shard.is_gate_closed = !shard.is_gate_closed || now >= half_time;
-  lock.unlock();
-  visit_keys(shard, now);
 }
 
 void key_machine::defer_move(key_state& key, time_point now) {
   log(notice::kind::move_is_deferred,
       "Failed to release key " + base::quoted(*key.name) +
           "; its handoff is deferred until the release handler succeeds.");
-  shard_state& shard = shard_at(key.shard);
-  set_phase(key.shard, shard_phase::deferred, now);
-  shard.unreleased_key = &key;
-  visit_keys(shard, now);
+  set_phase(key.shard, shard_phase::deferred, now, key.name);
+  visit_keys(shard_at(key.shard), now);
 }
 
 // --- One key ---
@@ -505,23 +409,18 @@ key_machine::key_state& key_machine::find_or_add(std::string_view key) {
   return state;
 }
 
-/// Does all that is due for the key, and sets its timer. Erases the key if it is no longer needed.
 void key_machine::advance_key(key_state& key, time_point now) {
   shard_state& shard = shard_at(key.shard);
   if (key.tenure) advance_tenure(key, now);
   respond_to_requests(key, now);
-  if (const auto due = due_queue(key, now)) {
-    const auto [id, rank] = *due;
-    if (!std::exchange(key.is_queued[id][rank], true)) lanes_[id].queues[rank].push_back(&key);
-  }
+  if (const auto queue = due_queue(key, now)) lanes_.enqueue(key, *queue);
 
   const time_point next = next_deadline_of(key, now);
   if (key.timer && (*key.timer)->first == next) return;
   if (key.timer) timers_.erase(*std::exchange(key.timer, std::nullopt));
   if (next != base::never) {
     key.timer = timers_.emplace(next, &key);
-  } else if (!key.tenure && !key.is_kept_active && key.requests.empty() &&
-             key.is_queued == decltype(key.is_queued){}) {
+  } else if (!key.tenure && !key.is_kept_active && key.requests.empty() && !key.is_queued()) {
     const base::unique_lock lock(shard.mutex);
     shard.lookup_cache[hash_of(*key.name) & (shard.lookup_cache.size() - 1)] = nullptr;
     shard.keys.erase(shard.keys.find(*key.name));
@@ -530,28 +429,29 @@ void key_machine::advance_key(key_state& key, time_point now) {
 }
 
 void key_machine::advance_tenure(key_state& key, time_point now) {
-  tenure_state& tenure = *key.tenure;
+  key_tenure& tenure = *key.tenure;
   const shard_state& shard = shard_at(key.shard);
-  if (tenure.stage == stage::paused && tenure.status == tenure_status::lost) {
-    out_.dropped.push_back(tenure.data);
+  if (tenure.stage() == key_stage::paused && tenure.is_lost()) {
+    out_.dropped.push_back(tenure.data());
     return end_tenure(key);
   }
   if (now >= handler_deadline(tenure)) mark_stuck(key, now);
   note_use(key, now);
 
-  const bool is_active = tenure.stage == stage::active && tenure.data->is_live;
-  const bool is_draining = shard.phase == shard_phase::draining;
-  const bool is_deactivating = tenure.is_deactivated && tenure.release_backoff.failures == 0;
-  if (is_active && (is_deactivating || (is_draining && shard.is_gate_closed))) request_stop(tenure);
+  const bool is_active = tenure.stage() == key_stage::active && tenure.data()->is_live;
+  const bool is_draining = shard.move.phase() == shard_phase::draining;
+  const bool is_deactivating = tenure.is_deactivated() && !tenure.has_release_failed();
+  if (is_active && (is_deactivating || (is_draining && shard.move.is_gate_closed())))
+    tenure.request_stop(out_.stops);
   set_open(key, is_active && !is_deactivating &&
-                    (is_draining || (shard.is_served() && tenure.status == tenure_status::normal)));
+                    (is_draining || (shard.move.is_served() && !tenure.is_stop_requested())));
 
-  if (tenure.stage != stage::draining) return;
-  if (tenure.data->has_valid_guards() && tenure.data->is_live &&
-      now < tenure.since + drain_time_limit(tenure.since))
-    return request_stop(tenure);
+  if (tenure.stage() != key_stage::draining) return;
+  if (tenure.data()->has_valid_guards() && tenure.data()->is_live &&
+      now < tenure.since() + drain_time_limit(tenure.since()))
+    return tenure.request_stop(out_.stops);
   invalidate_guards(key);
-  call_handler(key, stage::stopping, now);
+  set_stage(key, key_stage::stopping, now);
 }
 
 void key_machine::note_use(key_state& key, time_point now) {
@@ -559,40 +459,30 @@ void key_machine::note_use(key_state& key, time_point now) {
   const base::unique_lock lock(shard_at(key.shard).mutex);
   // A request that is running now may end just after this check. Keep `was_used` set, so that the
   // next check still counts the key as used.
-  const bool is_in_use = key.tenure->data->guards != 0 || !key.requests.empty();
-  if (std::exchange(key.was_used, is_in_use) || is_in_use) key.tenure->used_at = now;
+  const bool is_in_use = key.tenure->data()->guards != 0 || !key.requests.empty();
+  if (std::exchange(key.was_used, is_in_use) || is_in_use) key.tenure->note_use(now);
 }
 
 bool key_machine::needs_release(const key_state& key, time_point now) const {
-  const tenure_state& tenure = *key.tenure;
+  const key_tenure& tenure = *key.tenure;
   const shard_state& shard = shard_at(key.shard);
   const bool is_idle = settings_.idle_timeout != duration{} && !key.is_kept_active &&
-                       now >= tenure.used_at + settings_.idle_timeout;
-  return now >= tenure.release_backoff.until &&
-         (shard.phase == shard_phase::closing || shard.unreleased_key == &key ||
-          tenure.is_deactivated || is_idle);
+                       now >= tenure.used_at() + settings_.idle_timeout;
+  return now >= tenure.release_retry_at() &&
+         (shard.move.phase() == shard_phase::closing || shard.move.unreleased_key() == key.name ||
+          tenure.is_deactivated() || is_idle);
 }
 
 void key_machine::set_open(key_state& key, bool is_open) {
   if (is_open == (key.open_tenure != nullptr)) return;
-  if (is_open) key.tenure->data->are_guards_valid = true;
+  if (is_open) key.tenure->data()->are_guards_valid = true;
   const base::unique_lock lock(shard_at(key.shard).mutex);
-  key.open_tenure = is_open ? key.tenure->data : nullptr;
+  key.open_tenure = is_open ? key.tenure->data() : nullptr;
 }
 
-void key_machine::request_stop(tenure_state& tenure) {
-  if (tenure.status != tenure_status::normal) return;
-  tenure.status = tenure_status::stop_requested;
-  out_.stops.push_back(tenure.data->stop());
-}
-
-/// Signals to the requests still running on the key that they may no longer use it, by making their
-/// guards invalid. Called when all requests have ended, or when we have waited long enough.
 void key_machine::invalidate_guards(key_state& key) {
-  tenure_data& data = *key.tenure->data;
-  if (!data.are_guards_valid.exchange(false) || data.guards == 0) return;
-  request_stop(*key.tenure);
-  if (!data.is_live || leases_.conflict_since()) return;
+  const bool has_interrupted = key.tenure->invalidate_guards(out_.stops);
+  if (!has_interrupted || !key.tenure->data()->is_live || leases_.conflict_since()) return;
   log(notice::kind::guards_overdue,
       "A request for key " + base::quoted(*key.name) +
           " exceeded release_timeout while the key was being released. The request must stop using "
@@ -601,10 +491,9 @@ void key_machine::invalidate_guards(key_state& key) {
 
 void key_machine::mark_stuck(key_state& key, time_point now) {
   if (!stuck_keys_.insert(*key.name).second) return;
-  request_stop(*key.tenure);
+  key.tenure->request_stop(out_.stops);
   std::string text = describe_stuck(key, now) + '.';
-  const lane& calls = lanes_[key.tenure->lane];
-  if (const std::size_t count = calls.running.size() + calls.hung_count;
+  if (const std::size_t count = lanes_.size(key.lane());
       count >= std::max<std::size_t>(2, settings_.max_calls / 4)) {
     text += ' ' + std::to_string(count) +
             " calls to this handler are running concurrently. If the handler is slow because your "
@@ -615,31 +504,28 @@ void key_machine::mark_stuck(key_state& key, time_point now) {
 }
 
 std::string key_machine::describe_stuck(const key_state& key, time_point now) const {
-  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->since);
-  return "Key " + base::quoted(*key.name) + " is stuck: its " +
-         name_of(*handler_in(key.tenure->stage)) + " handler has been running for " +
-         std::to_string(age.count()) + " ms";
+  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->since());
+  return "Key " + base::quoted(*key.name) + " is stuck: its " + name_of(*key.tenure->handler()) +
+         " handler has been running for " + std::to_string(age.count()) + " ms";
 }
 
 void key_machine::mark_lost(key_state& key, time_point now) {
-  tenure_state& tenure = *key.tenure;
-  if (tenure.status == tenure_status::lost) return;
-  request_stop(tenure);
-  tenure.status = tenure_status::lost;
-  tenure.data->is_live = false;
+  key_tenure& tenure = *key.tenure;
+  if (tenure.is_lost()) return;
+  tenure.mark_lost(out_.stops);
   note_tenure_gone(key.shard);
   // Delay the handoff of the shard, so that the application's background job for this key can stop
   // before another member starts the same job.
-  if (tenure.stage != stage::paused) shard_at(key.shard).no_move_before = now + settings_.lease / 8;
-  if (tenure.stage == stage::acquiring) return;
+  if (tenure.stage() != key_stage::paused)
+    shard_at(key.shard).move.hold_until(now + settings_.lease / 8);
+  if (tenure.stage() == key_stage::acquiring) return;
   ++counters_.lost;
   if (leases_.is_leaving()) ++counters_.lost_in_leave;
 }
 
 void key_machine::end_tenure(key_state& key) {
-  key.tenure->data->is_live = false;
-  request_stop(*key.tenure);
-  if (key.tenure->status != tenure_status::lost) note_tenure_gone(key.shard);
+  key.tenure->invalidate(out_.stops);
+  if (!key.tenure->is_lost()) note_tenure_gone(key.shard);
   key.tenure.reset();
   --counters_.active;
 }
@@ -647,66 +533,106 @@ void key_machine::end_tenure(key_state& key) {
 void key_machine::note_tenure_gone(shard_id id) {
   if (--shard_at(id).tenures_held > 0) return;
   occupied_.erase(id);
-  if (shard_at(id).phase == shard_phase::closing) moving_shards_.insert(id);
+  if (shard_at(id).move.phase() == shard_phase::closing) moving_shards_.insert(id);
 }
 
 time_point key_machine::next_deadline_of(const key_state& key, time_point now) const {
-  const backoff& retry = key.start_backoff;
+  const handler_backoff& retry = key.start_backoff;
   if (!key.tenure) {
     // A key whose start has failed is remembered for a while, so that its next pause is longer.
     const time_point forget_at =
         retry.failures > 0 ? retry.until + 2 * max_start_pause : base::never;
     return earliest_after(now, {retry.until, forget_at});
   }
-  const tenure_state& tenure = *key.tenure;
+  const key_tenure& tenure = *key.tenure;
   const bool may_become_idle =
       settings_.idle_timeout != duration{} && key.open_tenure && !key.is_kept_active;
   return earliest_after(
-      now, {retry.until, handler_deadline(tenure), tenure.release_backoff.until,
-            tenure.stage == stage::draining ? next_drain_poll(tenure.since, now) : base::never,
-            may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
+      now,
+      {retry.until, handler_deadline(tenure), tenure.release_retry_at(),
+       tenure.stage() == key_stage::draining ? next_drain_poll(tenure.since(), now) : base::never,
+       may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
 }
 
 // --- The handlers of a key ---
 
-std::optional<handler_kind> key_machine::handler_in(stage current) {
-  using enum handler_kind;
-  constexpr std::array<std::optional<handler_kind>, 7> by_stage{
-      acquire, start, std::nullopt, std::nullopt, stop, release, std::nullopt};
-  return by_stage.at(static_cast<std::size_t>(current));
+time_point key_machine::handler_deadline(const key_tenure& tenure) const {
+  if (tenure.stage() == key_stage::releasing) return tenure.since() + settings_.release_timeout;
+  return tenure.handler() ? tenure.since() + settings_.handler_timeout : base::never;
 }
 
-time_point key_machine::handler_deadline(const tenure_state& tenure) const {
-  if (tenure.stage == stage::releasing) return tenure.since + settings_.release_timeout;
-  return handler_in(tenure.stage) ? tenure.since + settings_.handler_timeout : base::never;
-}
-
-/// Enters a stage in which a handler runs.
-void key_machine::call_handler(key_state& key, stage next, time_point now) {
-  tenure_state& tenure = *key.tenure;
-  const handler_kind kind = *handler_in(next);
-  if (kind == handler_kind::start && tenure.status == tenure_status::stop_requested) {
-    tenure.data->renew_stop();
-    tenure.status = tenure_status::normal;
+std::optional<queue_id> key_machine::due_queue(const key_state& key, time_point now) const {
+  const shard_state& shard = shard_at(key.shard);
+  const lane_priority rank = key.requests.empty() ? without_requests : with_requests;
+  const bool may_start =
+      has_lease_ && !shard.move.is_gate_closed() && now >= key.start_backoff.until;
+  if (!key.tenure) {
+    const bool is_wanted = key.is_kept_active || !key.requests.empty();
+    if (is_wanted && may_start && !exhausted_.contains(key.shard)) return {{acquire_lane, rank}};
+    return std::nullopt;
   }
-  if (kind == handler_kind::stop)
-    tenure.status = std::max(tenure.status, tenure_status::stop_requested);
-  tenure.stage = next;
-  tenure.since = now;
-  ++running_calls_;
-  out_.calls.emplace_back(kind, tenure.data);
+  const key_tenure& tenure = *key.tenure;
+  if (tenure.stage() != key_stage::active && tenure.stage() != key_stage::paused)
+    return std::nullopt;
+  const bool is_paused = tenure.stage() == key_stage::paused;
+  if (is_paused && may_start) return {{restart_lane, rank}};
+  if (!is_paused && !tenure.data()->is_live) return {{stop_lane, rank}};
+  if (has_lease_ && needs_release(key, now) && !(is_paused && tenure.data()->has_valid_guards())) {
+    const bool goes_last =
+        tenure.has_release_failed() && (has_deadline() || shard.move.is_served());
+    return {{release_lane, goes_last ? release_retry : rank}};
+  }
+  if (!is_paused && tenure.is_stop_requested() && shard.move.is_served())
+    return {{stop_lane, rank}};
+  return std::nullopt;
 }
 
-/// Called when `acquire` or `start` has failed.
+void key_machine::start_queued_calls(queue_id queue, time_point now) {
+  while (handler_lanes::entry* const first = lanes_.front(queue)) {
+    auto& key = static_cast<key_state&>(*first);
+    // Check again whether the key needs this call, since its state may have changed in the queue.
+    // If it doesn't, remove it even while the lane is full, so that such keys don't pile up.
+    note_use(key, now);
+    const bool is_due = due_queue(key, now) == queue;
+    if (is_due && !lanes_.has_room(queue, has_deadline(), now)) return;
+    lanes_.pop(queue);
+    if (is_due) {
+      if (queue.lane == acquire_lane) begin_tenure(key, now);
+      lanes_.enter(key, queue.lane, now);
+      set_stage(key, first_stage_in(queue.lane, key.tenure->stage()), now);
+    }
+    advance_key(key, now);
+  }
+}
+
+void key_machine::begin_tenure(key_state& key, time_point now) {
+  shard_state& shard = shard_at(key.shard);
+  if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_.insert(key.shard);
+  const std::uint64_t fencing_token = shard.term << tenure_bits | shard.tenures_begun;
+  key.tenure.emplace(std::make_shared<tenure_data>(*key.name, fencing_token, validity_), now);
+  ++shard.tenures_held;
+  occupied_.insert(key.shard);
+  ++counters_.active;
+}
+
+void key_machine::set_stage(key_state& key, key_stage next, time_point now) {
+  key.tenure->enter(next, now);
+  if (next == key_stage::active || next == key_stage::paused) lanes_.leave(key);
+  if (const auto kind = key.tenure->handler()) {
+    ++running_calls_;
+    out_.calls.emplace_back(*kind, key.tenure->data());
+  }
+}
+
 void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
   key.start_backoff.note_failure(now, min_start_pause, max_start_pause);
   // Waiting requests get the handler's error, unless we had signaled the handler to stop. In that
   // case we have probably caused the error ourselves, so the requests wait for the next attempt.
-  key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
+  key.start_error = key.tenure->is_stop_requested() ? std::nullopt : std::optional(error);
   // Two kinds of failure are not reported to operators: one that we have probably caused, and one
   // that may come from a client's bad key, because `acquire` has worked before and only a client's
   // request needs this key.
-  if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
+  if (!key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
   const char* const prefix =
       counters_.acquired > 0
           ? "start handler failed for key "
@@ -715,170 +641,53 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
                    now + error_shown_for};
 }
 
-void key_machine::release_failed(key_state& key, const result<>& error, time_point now) {
-  tenure_state& tenure = *key.tenure;
-  backoff& retry = tenure.release_backoff;
-  const duration took = now - tenure.since;
-  leave_lane(tenure, stage::paused, now);
+void key_machine::release_failed(key_state& key, const result<>& error, duration took,
+                                 time_point now) {
+  key_tenure& tenure = *key.tenure;
   // Don't count the failure if our lease has ended, since that may have caused it.
-  if (!tenure.data->is_live) return;
+  if (!tenure.data()->is_live) return;
   const shard_state& shard = shard_at(key.shard);
-  const bool may_be_transient = retry.failures + 1 < max_release_attempts &&
-                                (took < max_quick_failure || pace_.succeeded_at() > now - took);
-  if (shard.phase == shard_phase::closing && (has_deadline() || may_be_transient))
-    return retry.note_failure(now, min_blocked_pause, max_blocked_pause);
-  retry.note_failure(now, std::max(took, min_release_pause), max_release_pause);
-  if (shard.phase == shard_phase::closing) defer_move(key, now);
-  if (shard.phase == shard_phase::open)
+  const bool have_others_succeeded = lanes_.pace().succeeded_at() > now - took;
+  if (shard.move.phase() == shard_phase::closing &&
+      (has_deadline() || tenure.may_be_transient(took, have_others_succeeded)))
+    return tenure.retry_release_soon(now);
+  tenure.retry_release_later(took, now);
+  if (shard.move.phase() == shard_phase::closing) defer_move(key, now);
+  if (shard.move.phase() == shard_phase::open)
     recent_error_ = {
         "release handler failed for " + base::quoted(*key.name) + ": " + error.message(),
-        retry.until + error_shown_for};
+        tenure.release_retry_at() + error_shown_for};
 }
 
 void key_machine::release_succeeded(key_state& key, time_point now) {
   const shard_id id = key.shard;
   shard_state& shard = shard_at(id);
-  const duration took = now - key.tenure->entered_lane_at;
-  pace_.note_success(took, now);
-  if (key.tenure->status != tenure_status::lost) ++counters_.released;
-  if (shard.phase == shard_phase::closing) shard.since = now;
-  if (shard.phase != shard_phase::open)
-    shard.slowest_release = std::max(shard.slowest_release, took);
+  const duration took = now - key.entered_lane_at();
+  lanes_.pace().note_success(took, now);
+  if (!key.tenure->is_lost()) ++counters_.released;
+  shard.move.note_release(took, now);
   // If this key was holding up its shard's move, resume the move immediately, before a request can
   // acquire the key again.
-  const bool resumes = shard.phase == shard_phase::deferred &&
-                       (shard.unreleased_key == &key || took >= settings_.release_timeout);
-  leave_lane(*key.tenure, stage::paused, now);
+  const bool resumes =
+      shard.move.phase() == shard_phase::deferred &&
+      (shard.move.unreleased_key() == key.name || took >= settings_.release_timeout);
   end_tenure(key);
   advance_key(key, now);
   if (resumes) begin_move(id, now);
 }
 
-// --- The lanes: queues that limit how many handlers run concurrently ---
-
-/// The queue in which the key should wait for its next handler call, or nothing if no call is due.
-auto key_machine::due_queue(const key_state& key, time_point now) const
-    -> std::optional<std::pair<lane_id, priority>> {
-  const shard_state& shard = shard_at(key.shard);
-  const priority rank = key.requests.empty() ? without_requests : with_requests;
-  const bool may_start = has_lease_ && !shard.is_gate_closed && now >= key.start_backoff.until;
-  if (!key.tenure) {
-    const bool is_wanted = key.is_kept_active || !key.requests.empty();
-    if (is_wanted && may_start && !exhausted_.contains(key.shard)) return {{acquire_lane, rank}};
-    return std::nullopt;
-  }
-  const tenure_state& tenure = *key.tenure;
-  if (tenure.stage != stage::active && tenure.stage != stage::paused) return std::nullopt;
-  const bool is_paused = tenure.stage == stage::paused;
-  if (is_paused && may_start) return {{restart_lane, rank}};
-  if (!is_paused && !tenure.data->is_live) return {{stop_lane, rank}};
-  if (has_lease_ && needs_release(key, now) && !(is_paused && tenure.data->has_valid_guards())) {
-    const bool goes_last =
-        tenure.release_backoff.failures > 0 && (has_deadline() || shard.is_served());
-    return {{release_lane, goes_last ? release_retry : rank}};
-  }
-  if (!is_paused && tenure.status != tenure_status::normal && shard.is_served())
-    return {{stop_lane, rank}};
-  return std::nullopt;
-}
-
-std::size_t key_machine::free_capacity(lane_id id, time_point now) {
-  std::size_t limit = settings_.max_calls;
-  if (id == release_lane && !has_deadline()) limit = std::min(limit, pace_.limit(now).calls);
-  std::size_t taken = lanes_[id].running.size();
-  if (id == acquire_lane)
-    taken += std::max(lanes_[id].hung_count, max_hung_acquires) - max_hung_acquires;
-  return limit - std::min(limit, taken);
-}
-
-/// The time at which the oldest running handler call of this lane counts as hung. It then stops
-/// counting against the limit of concurrent calls, so that another call may start.
-time_point key_machine::oldest_call_hung_at(lane_id id) const {
-  if (lanes_[id].running.empty()) return base::never;
-  const time_point began_at = lanes_[id].running.begin()->first;
-  const duration urgent_limit = static_cast<int>(settings_.max_calls) * time_per_hung_call;
-  // A `stop` call counts as hung very soon, so that it can't delay the `stop` of other keys.
-  // Another member may be about to start the background jobs of those keys.
-  if (id != release_lane)
-    return began_at + (id == stop_lane ? urgent_limit : settings_.handler_timeout);
-  // A `release` call normally counts as hung after `release_timeout`. During a leave we use a
-  // shorter limit if other calls keep succeeding, since that shows that the database is working.
-  const duration limit_in_leave =
-      lanes_[id].hung_count > 0 ? urgent_limit : std::max(urgent_limit, first_hung_call_after);
-  const bool others_succeed = has_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
-  return began_at +
-         std::max(3 * pace_.slowest(), others_succeed ? limit_in_leave : settings_.release_timeout);
-}
-
-void key_machine::start_queued_calls(lane_id id, time_point now) {
-  for (const priority rank : {with_requests, without_requests, release_retry}) {
-    // During a leave, retries of `release` may use only three quarters of the concurrent calls.
-    // They may hang, and the keys that have not had their first attempt need room too.
-    const std::size_t reserved =
-        rank == release_retry && has_deadline() ? settings_.max_calls / 4 : 0;
-    for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
-      key_state& key = *queue.front();
-      // Check again whether the key needs this call, since its state may have changed in the queue.
-      // If it doesn't, remove it even while the lane is full, so that such keys don't pile up.
-      note_use(key, now);
-      const bool is_due = due_queue(key, now) == std::pair(id, rank);
-      if (is_due && free_capacity(id, now) <= reserved) break;
-      queue.pop_front();
-      key.is_queued[id][rank] = false;
-      if (is_due) enter_lane(key, id, now);
-      advance_key(key, now);
-    }
-  }
-}
-
-void key_machine::enter_lane(key_state& key, lane_id id, time_point now) {
-  if (id == acquire_lane) {
-    shard_state& shard = shard_at(key.shard);
-    if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_.insert(key.shard);
-    const std::uint64_t fencing_token = shard.term << tenure_bits | shard.tenures_begun;
-    key.tenure = {.data = std::make_shared<tenure_data>(*key.name, fencing_token, validity_),
-                  .used_at = now};
-    ++shard.tenures_held;
-    occupied_.insert(key.shard);
-    ++counters_.active;
-  }
-  tenure_state& tenure = *key.tenure;
-  if (id == release_lane && lanes_[id].running.empty()) pace_.note_no_calls_running();
-  tenure.lane = id;
-  tenure.entered_lane_at = now;
-  tenure.running_entry = lanes_[id].running.emplace(now, &key);
-
-  if (id == acquire_lane) return call_handler(key, stage::acquiring, now);
-  if (tenure.stage == stage::paused) {
-    tenure.data->is_live = true;
-    return call_handler(key, id == restart_lane ? stage::starting : stage::releasing, now);
-  }
-  if (id == stop_lane) return call_handler(key, stage::stopping, now);
-  tenure.stage = stage::draining;
-  tenure.since = now;
-}
-
-void key_machine::leave_lane(tenure_state& tenure, stage next, time_point now) {
-  if (tenure.running_entry) {
-    lanes_[tenure.lane].running.erase(*std::exchange(tenure.running_entry, std::nullopt));
-  } else {
-    --lanes_[tenure.lane].hung_count;
-  }
-  tenure.stage = next;
-  tenure.since = now;
-}
-
 bool key_machine::has_calls() const {
-  const auto has_queue = [](const lane& each) { return each.queues != decltype(each.queues){}; };
-  return running_calls_ > stuck_keys_.size() || std::ranges::any_of(lanes_, has_queue);
+  return running_calls_ > stuck_keys_.size() || lanes_.has_queued_keys();
 }
 
 // --- Requests ---
 
+// A request proceeds if its key is open here, and is forwarded if another member holds the shard.
+// Otherwise it waits, as during a move, unless we know that waiting is futile.
 void key_machine::respond_to_requests(key_state& key, time_point now) {
   if (key.requests.empty()) return;
   const shard_state& shard = shard_at(key.shard);
-  if (key.open_tenure && !shard.is_gate_closed) return admit_all(key);
+  if (key.open_tenure && !shard.move.is_gate_closed()) return admit_all(key);
 
   const route path = leases_.route_of(key.shard, has_lease_);
   while (path.to && !key.requests.empty()) {
@@ -889,10 +698,10 @@ void key_machine::respond_to_requests(key_state& key, time_point now) {
   if (path.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
     respond_to_all(key, failure(errc::stopped, has_left_text));
-  } else if (shard.is_served() && is_stuck(key)) {
+  } else if (shard.move.is_served() && is_stuck(key)) {
     respond_to_all(key, failure(errc::timed_out, describe_stuck(key, now)));
-  } else if (shard.is_served() && !key.start_error && now < key.start_backoff.until) {
-    respond_to_all(key, failure(key.start_error));
+  } else if (shard.move.is_served() && key.start_error && now < key.start_backoff.until) {
+    respond_to_all(key, failure(*key.start_error));
   }
 }
 
@@ -914,17 +723,17 @@ void key_machine::admit_all(key_state& key) {
     const base::unique_lock lock(shard_at(key.shard).mutex);
     key.was_used = true;
   }
-  const bool is_late = shard_at(key.shard).phase == shard_phase::draining;
-  key.tenure->data->are_guards_valid = true;
-  key.tenure->data->add_guards(key.requests.size(), is_late);
-  respond_to_all(key, enter_result{.tenure = key.tenure->data, .is_late = is_late});
+  const bool is_late = shard_at(key.shard).move.phase() == shard_phase::draining;
+  key.tenure->data()->are_guards_valid = true;
+  key.tenure->data()->add_guards(key.requests.size(), is_late);
+  respond_to_all(key, enter_result{.tenure = key.tenure->data(), .is_late = is_late});
 }
 
 result<> key_machine::reason_of_timeout(const key_state& key, time_point now) const {
   const std::string error = leases_.error_message(now);
   const std::string cause = error.empty() ? "" : "; " + error;
   if (!has_lease_) return failure(errc::unreachable, "this member has no lease" + cause);
-  if (shard_at(key.shard).is_served())
+  if (shard_at(key.shard).move.is_served())
     return failure(errc::timed_out, "timed out waiting for the key to be acquired or released");
   if (leases_.sessions().location_of(key.shard).target == nullptr)
     return failure(errc::timed_out, "no member is currently available to hold keys" + cause);
@@ -939,7 +748,7 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
 std::vector<std::string> key_machine::unreleased_keys() const {
   std::vector<std::string> keys;
   for (const shard_id id : moving_shards_) {
-    if (const key_state* key = shard_at(id).unreleased_key) keys.push_back(*key->name);
+    if (const std::string* key = shard_at(id).move.unreleased_key()) keys.push_back(*key);
   }
   return keys;
 }
@@ -952,15 +761,15 @@ std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) 
     }
   }
   const auto is_active = [this](const key_state& key) {
-    return key.open_tenure && shard_at(key.shard).is_served();
+    return key.open_tenure && shard_at(key.shard).move.is_served();
   };
   const auto is_unreleased = [this](const key_state& key) {
-    return shard_at(key.shard).unreleased_key == &key ||
-           (key.tenure->is_deactivated && key.tenure->release_backoff.failures > 0);
+    return shard_at(key.shard).move.unreleased_key() == key.name ||
+           (key.tenure->is_deactivated() && key.tenure->has_release_failed());
   };
   const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
   std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
-    return std::tuple(!is_stuck(*key), !is_unreleased(*key), is_active(*key), key->tenure->since);
+    return std::tuple(!is_stuck(*key), !is_unreleased(*key), is_active(*key), key->tenure->since());
   });
   keys.erase(shown, keys.end());
 
@@ -968,14 +777,14 @@ std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) 
                                    "stopping",  "releasing", "paused"};
   std::vector<held_key> listed;
   for (const key_state* key : keys) {
-    const tenure_state& tenure = *key->tenure;
-    const char* shown_as = stage_names.at(static_cast<std::size_t>(tenure.stage));
-    if (tenure.stage == stage::active && !is_active(*key)) shown_as = "draining";
-    if (tenure.stage == stage::active && is_unreleased(*key)) shown_as = "unreleased";
+    const key_tenure& tenure = *key->tenure;
+    const char* shown_as = stage_names.at(static_cast<std::size_t>(tenure.stage()));
+    if (tenure.stage() == key_stage::active && !is_active(*key)) shown_as = "draining";
+    if (tenure.stage() == key_stage::active && is_unreleased(*key)) shown_as = "unreleased";
     listed.push_back({.key = *key->name,
                       .stage = shown_as,
-                      .age = std::chrono::duration_cast<milliseconds>(now - tenure.since),
-                      .guards = tenure.data->guards,
+                      .age = std::chrono::duration_cast<milliseconds>(now - tenure.since()),
+                      .guards = tenure.data()->guards,
                       .is_stuck = is_stuck(*key)});
   }
   return listed;

@@ -2,14 +2,9 @@
 // and lost, and responds to the requests for it. The class `leases` tells it which shards this
 // member holds. Neither of the two uses a socket, a clock or a thread.
 //
-// A tenure goes through these stages. A star marks the stages in which a handler runs.
-//
-//     acquiring* --> starting* --> active --> draining --> stopping* --> releasing* --> (ended)
-//                        ^                                     | may stay      | fails
-//                        +------------- paused <---------------+---------------+
-//
-// A key also goes to `stopping` if `start` fails, if the lease expires, and if the key is lost. A
-// paused key goes directly to `releasing` when it has to be released, and ends if it is lost.
+// It connects three parts that don't know each other. A `shard_move` has the phase of one shard, a
+// `key_tenure` has the stage of one held key, and `handler_lanes` limits the concurrent handlers.
+// Whenever something about a key may have changed, advance_key() derives from these what is due.
 //
 // Invariant: a tenure is valid only while `leases` holds its shard in the same term, and the lease
 // has not ended. This is true because a shard is reported as released only when none of its keys is
@@ -19,7 +14,6 @@
 // changed. try_enter() may be called on any thread. All other calls must be serialized.
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
@@ -38,13 +32,13 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
+#include "ownership/handler_lanes.hpp"
+#include "ownership/key_tenure.hpp"
 #include "ownership/leases.hpp"
-#include "ownership/release_pace.hpp"
+#include "ownership/shard_move.hpp"
 #include "ownership/tenure_data.hpp"
 
 namespace lifering::ownership_detail {
-
-enum class handler_kind : std::uint8_t { acquire, release, start, stop };
 
 using request_id = std::uint64_t;
 
@@ -71,8 +65,7 @@ class key_machine {
     duration release_timeout{};
     duration handler_timeout{};
     duration idle_timeout{};  ///< 0 means that idle keys are never released.
-    /// The limit on concurrent handler calls. It applies separately to each kind of call
-    /// (`lane_id`).
+    /// The limit on concurrent handler calls. It applies separately to each lane.
     std::size_t max_calls = 0;
     /// After this many acquisitions of keys, a shard has run out of fencing tokens. It is then
     /// released and acquired again, which gives it a new range of them.
@@ -148,67 +141,8 @@ class key_machine {
   struct key_state;
   using keys_by_time = std::multimap<time_point, key_state*>;
 
-  /// Where a held key is in its lifecycle; the top of this file shows the transitions. A
-  /// `draining` key takes no new requests, and waits for the running ones. A `paused` key has its
-  /// state in memory, but the application's background job for it is stopped.
-  enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
-
-  /// Whether we have signaled the application to stop its work on a held key, or have lost the
-  /// key. After a stop request, the key is served again only once the handlers `stop` and `start`
-  /// have run.
-  enum class tenure_status : std::uint8_t { normal, stop_requested, lost };
-
-  /// A *lane* is a queue of keys that limits how many of them run their handlers concurrently. A
-  /// key leaves its lane when it becomes `active` or `paused`. Each lane has its own limit, so
-  /// handlers that hang in one lane don't delay the others.
-  enum lane_id : std::uint8_t {
-    stop_lane,     ///< Calls `stop` for a key that is not being released.
-    restart_lane,  ///< Calls `start` for a paused key.
-    release_lane,  ///< Waits for the key's running requests, and calls `stop` and `release`.
-    acquire_lane,  ///< Calls `acquire` and `start`.
-  };
-  static constexpr std::array all_lanes{stop_lane, restart_lane, release_lane, acquire_lane};
-  /// The order in which queued keys get their handler calls. Keys with waiting requests go first,
-  /// since thousands of others may be queued. Keys whose `release` has failed before go last.
-  enum priority : std::uint8_t { with_requests, without_requests, release_retry, priority_count };
-  struct lane {
-    std::array<std::deque<key_state*>, priority_count> queues;  ///< The waiting keys, by priority.
-    keys_by_time running;  ///< The keys whose handlers are running, by the time when they began.
-    /// The number of keys that were removed from `running` for taking too long.
-    std::size_t hung_count = 0;
-  };
-
-  /// The pauses between the calls of a handler that keeps failing.
-  struct backoff {
-    /// Doubles the pause, within these bounds, and sets `until`.
-    void note_failure(time_point now, duration least, duration most);
-
-    unsigned failures = 0;
-    duration pause{};    ///< The length of the latest pause.
-    time_point until{};  ///< The handler is not called again before this time.
-  };
-
-  /// The state of one tenure (one period of holding a key), from the start of `acquire` to the end
-  /// of the last handler.
-  struct tenure_state {
-    tenure_data_ptr data;
-    key_machine::stage stage = key_machine::stage::acquiring;
-    tenure_status status = tenure_status::normal;
-    /// The application has called deactivate(), so the key must be released.
-    bool is_deactivated = false;
-    time_point since{};    ///< When the stage began.
-    time_point used_at{};  ///< When the key was last seen in use. The idle timeout runs from then.
-    backoff release_backoff{};  ///< Delays the next attempt after `release` has failed.
-
-    // The handler queue (lane) that the key has last run in, since when, and its entry in
-    // lane::running. The entry is empty once the handler has ended or counts as hung.
-    lane_id lane = acquire_lane;
-    time_point entered_lane_at{};
-    std::optional<keys_by_time::iterator> running_entry{};
-  };
-
   /// All that we know about one key, whether we hold it or not. It is erased when no longer needed.
-  struct key_state {
+  struct key_state : handler_lanes::entry {
     /// Set only while we hold the key and it admits new requests. Guarded by the shard's mutex.
     tenure_data_ptr open_tenure;
     /// A request has come since the last check for idleness. Guarded by the shard's mutex.
@@ -216,34 +150,22 @@ class key_machine {
 
     const std::string* name = nullptr;  ///< Points to the key's text in shard_state::keys.
     shard_id shard = 0;
-    bool is_kept_active = false;  ///< The application wants the key held even while it is idle.
-    /// Whether the key is waiting in each queue for handler calls, indexed by `lane_id` and
-    /// `priority`.
-    std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
-    std::set<request_id> requests;                ///< The requests that wait for this key.
+    bool is_kept_active = false;    ///< The application wants the key held even while it is idle.
+    std::set<request_id> requests;  ///< The requests that wait for this key.
     std::optional<keys_by_time::iterator> timer;  ///< The key's entry in `timers_`, if it has one.
 
-    backoff start_backoff;  ///< Delays the next attempt after `acquire` or `start` has failed.
+    /// Delays the next attempt after `acquire` or `start` has failed.
+    handler_backoff start_backoff;
     /// The error that requests get during that delay. If there is none, they wait.
-    result<> start_error;
-    std::optional<tenure_state> tenure;  ///< Set while we hold the key or are acquiring it.
+    std::optional<result<>> start_error;
+    std::optional<key_tenure> tenure;  ///< Set while we hold the key or are acquiring it.
   };
 
-  enum class shard_phase : std::uint8_t {
-    not_held,
-    open,
-    /// Its move to another member has failed, because shard_state::unreleased_key can't be
-    /// released. We serve the shard until that succeeds.
-    deferred,
-    draining,  ///< It has to move to another member, and waits for its running requests to end.
-    closing,   ///< Its keys are being released.
-  };
   struct shard_state {
-    bool is_served() const { return phase == shard_phase::open || phase == shard_phase::deferred; }
-
-    /// Lock this to change the next five fields, or a key's `open_tenure` or `was_used`. Readers
-    /// need no lock, except for try_enter(), which runs on other threads. Clang's thread-safety
-    /// annotations can't express this rule.
+    /// Lock this to change what try_enter() reads: the next three fields, the phase and the gate of
+    /// `move`, and a key's `open_tenure` and `was_used`. Readers need no lock, except for
+    /// try_enter(), which runs on other threads. Clang's thread-safety annotations can't express
+    /// this rule.
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
     /// A hash table in front of `keys` that speeds up try_enter(). (`keys` is a tree, so that no
@@ -252,25 +174,14 @@ class key_machine {
     std::vector<key_state*> lookup_cache;
     /// The other member that holds the shard, if requests can be forwarded to it immediately.
     std::shared_ptr<const member> holder;
-    bool is_gate_closed = true;  ///< While this is set, the shard admits no new requests.
-    shard_phase phase = shard_phase::not_held;
+    shard_move move;
 
-    /// How often toggle_gate() has flipped `is_gate_closed` in the current move.
-    unsigned gate_toggles = 0;
     /// How many keys were acquired since we got the shard. It forms the low bits of fencing tokens.
     std::uint32_t tenures_begun = 0;
     /// The high bits of the shard's fencing tokens (see leases::term()), or 0 if we don't hold it.
     std::uint64_t term = 0;
     /// The number of its keys that we hold or are acquiring, not counting lost ones.
     std::size_t tenures_held = 0;
-    time_point since{};            ///< When its phase began, or when its move last made progress.
-    time_point gate_toggles_at{};  ///< When toggle_gate() next flips `is_gate_closed`.
-    /// We keep the shard until then, so that the background jobs of its lost keys have time to
-    /// stop.
-    time_point no_move_before{};
-    duration slowest_release{};  ///< The slowest successful `release` in the current move.
-    /// Set while the move is deferred because this key can't be released.
-    key_state* unreleased_key = nullptr;
   };
 
   struct waiting_request {
@@ -292,7 +203,8 @@ class key_machine {
   void follow_lease(time_point now);
   /// Opens the shards that we have acquired, and marks the keys of lost shards as lost.
   void follow_shards(time_point now);
-  void set_phase(shard_id id, shard_phase phase, time_point now);
+  void set_phase(shard_id id, shard_phase phase, time_point now,
+                 const std::string* unreleased_key = nullptr);
   /// Calls `change` for each held key of the shard, and does what is due for all its keys.
   template <class Change = std::identity>
   void visit_keys(shard_state& shard, time_point now, Change change = {});
@@ -313,8 +225,6 @@ class key_machine {
   /// Checks, without blocking, whether the requests running on a moving shard have ended or timed
   /// out. If so, it begins to release the shard's keys. Otherwise it returns when to check again.
   time_point drain(shard_id id, time_point now);
-  /// Makes a draining shard block new requests, or admit them again.
-  void toggle_gate(shard_state& shard, time_point now);
   /// Postpones the move of the key's shard, because this key can't be released.
   void defer_move(key_state& key, time_point now);
 
@@ -324,15 +234,13 @@ class key_machine {
   void advance_key(key_state& key, time_point now);
   /// Does what is due for a held key: lets it admit requests or not, and notices stuck handlers.
   void advance_tenure(key_state& key, time_point now);
-  /// Updates tenure_state::used_at, from which the idle timeout runs.
+  /// Updates key_tenure::used_at(), from which the idle timeout runs.
   void note_use(key_state& key, time_point now);
   /// Whether the key's `release` is due: its shard is moving, or the key is idle or deactivated.
   bool needs_release(const key_state& key, time_point now) const;
   /// Lets the key admit new requests, or stops that.
   void set_open(key_state& key, bool is_open);
-  /// Signals the application, through the tenure's stop source, to stop its work on the key.
-  void request_stop(tenure_state& tenure);
-  /// Signals to the requests still running on the key that they may no longer use it.
+  /// Stops waiting for the key's running requests, and logs a warning if there are any.
   void invalidate_guards(key_state& key);
   /// Whether a handler of the key is running past its deadline.
   bool is_stuck(const key_state& key) const { return stuck_keys_.contains(*key.name); }
@@ -346,30 +254,18 @@ class key_machine {
   time_point next_deadline_of(const key_state& key, time_point now) const;
 
   // The handlers of a key.
-  /// The handler that runs in this stage, if any.
-  static std::optional<handler_kind> handler_in(stage current);
-  time_point handler_deadline(const tenure_state& tenure) const;
-  /// Puts the key into the stage `next`, and has the handler of that stage called.
-  void call_handler(key_state& key, stage next, time_point now);
+  time_point handler_deadline(const key_tenure& tenure) const;
+  /// The queue in which the key should wait for its next handler call, if one is due.
+  std::optional<queue_id> due_queue(const key_state& key, time_point now) const;
+  /// Lets the keys in the queue enter their lane, as long as that has room.
+  void start_queued_calls(queue_id queue, time_point now);
+  void begin_tenure(key_state& key, time_point now);
+  /// Puts the key into the stage `next`, and has the handler of that stage called, if it has one.
+  void set_stage(key_state& key, key_stage next, time_point now);
   /// Sets the backoff, and the error for waiting requests, after `acquire` or `start` has failed.
   void note_start_failure(key_state& key, const result<>& error, time_point now);
-  void release_failed(key_state& key, const result<>& error, time_point now);
+  void release_failed(key_state& key, const result<>& error, duration took, time_point now);
   void release_succeeded(key_state& key, time_point now);
-
-  // The lanes: queues that limit how many handlers run concurrently.
-  /// The queue in which the key should wait for its next handler call, if one is due.
-  std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
-  /// How many more handler calls the queue `id` may start now without exceeding its limit.
-  std::size_t free_capacity(lane_id id, time_point now);
-  /// When the oldest running handler call from the queue `id` will count as hung.
-  time_point oldest_call_hung_at(lane_id id) const;
-  void start_queued_calls(lane_id id, time_point now);
-  /// Starts the handler call for which the key has waited in the queue `id`, and counts it as
-  /// running.
-  void enter_lane(key_state& key, lane_id id, time_point now);
-  /// Stops counting the key against the limit on concurrent handler calls, and sets its stage to
-  /// `next`.
-  void leave_lane(tenure_state& tenure, stage next, time_point now);
 
   // Requests.
   void respond_to_requests(key_state& key, time_point now);
@@ -405,9 +301,7 @@ class key_machine {
 
   /// The keys that have something to do later, ordered by that time.
   keys_by_time timers_;
-  std::array<lane, all_lanes.size()> lanes_;
-  /// Limits the concurrent calls of `release` to what the application's database can take.
-  release_pace pace_;
+  handler_lanes lanes_{settings_.max_calls, settings_.handler_timeout, settings_.release_timeout};
   std::size_t running_calls_ = 0;  ///< The handler calls that are running, including stuck ones.
   std::set<std::string, std::less<>> stuck_keys_;  ///< The keys whose handlers are overdue.
   /// The text for error_message(), and until when it is shown.
@@ -423,7 +317,8 @@ enter_result key_machine::try_enter(std::string_view key, Clock now) {
   if (tracked == nullptr) return {};
   shard_state& shard = *tracked;
   const base::unique_lock lock(shard.mutex);
-  if (shard.is_gate_closed || shard.holder || shard.keys.empty()) return {.holder = shard.holder};
+  if (shard.move.is_gate_closed() || shard.holder || shard.keys.empty())
+    return {.holder = shard.holder};
   key_state*& cached = shard.lookup_cache[hash & (shard.lookup_cache.size() - 1)];
   if (cached == nullptr || *cached->name != key) {
     const auto found = shard.keys.find(key);
@@ -433,7 +328,7 @@ enter_result key_machine::try_enter(std::string_view key, Clock now) {
   key_state& state = *cached;
   if (!state.open_tenure || !state.open_tenure->is_valid(now())) return {};
   state.was_used = true;
-  const bool is_late = shard.phase == shard_phase::draining;
+  const bool is_late = shard.move.phase() == shard_phase::draining;
   state.open_tenure->add_guards(1, is_late);
   return {.tenure = state.open_tenure, .is_late = is_late};
 }
