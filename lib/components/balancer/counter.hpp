@@ -24,7 +24,7 @@
 #include <string_view>
 #include <vector>
 
-#include "balancer/machine.hpp"
+#include "balancer/own_segments.hpp"
 #include "base/rng.hpp"
 
 namespace lifering::balancer_detail {

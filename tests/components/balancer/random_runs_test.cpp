@@ -32,8 +32,8 @@ struct scenario {
 /// after a random delay. All loads are integers, so that every platform gets the same digest.
 class random_cluster {
  public:
-  explicit random_cluster(const scenario& setup) : setup_(setup), random_(setup.rounds) {
-    members_.resize(setup.weights.size());
+  explicit random_cluster(const scenario& setup)
+      : setup_(setup), random_(setup.rounds), members_(setup.weights.size()) {
     for (std::size_t i = 0; i < members_.size(); ++i) {
       members_[i].node = {std::string(1, static_cast<char>('a' + i)), {}, i % 2 == 0 ? "x" : "y"};
       restart(i);
