@@ -11,7 +11,7 @@ tests = "".join(re.sub(r'"\s*\n\s*"', "", path.read_text()) for path in ROOT.glo
 
 checked = 0
 missing = []
-for path in sorted(ROOT.glob("lib/core/swim/**/*.?pp")):
+for path in sorted([*ROOT.glob("lib/core/swim/**/*.?pp"), *ROOT.glob("lib/components/balancer/*.?pp")]):
     text = re.sub(r"\n\s*///? ", " ", path.read_text())
     for evidence in re.findall(r'Evidence: ((?:"[^"]*"|[^."])*)', text):
         named_tests = re.findall(r'"[^"]*"', evidence)

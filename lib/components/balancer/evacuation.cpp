@@ -32,6 +32,7 @@ void evacuation::update(const ring_table& ring, bool may_begin) {
   const bool other_evacuates = other != ring.nodes().end();
   const double busiest_peer = cluster_.busiest_peer_normalized_load(ring) * cluster_.capacity();
   if (!evacuated_load_) {
+    // Evidence: the test "a member does not shed its small tenants while a peer is busier".
     if (may_begin && !other_evacuates && hot_rounds >= wait_rounds_ &&
         own_.low_load() > busiest_peer) {
       evacuated_load_ = own_.give_up_small_segments() / cluster_.fair_load();

@@ -12,6 +12,8 @@ namespace {
 /// Two waits double each time that they prove too short: the one for a cache to warm, and the one
 /// before an evacuation. They are halved again after this many rounds in which neither was needed.
 /// Otherwise they would reach their maximum over the months.
+/// Evidence: the test "an hour after repeated bursts, a member sheds its small tenants sooner
+/// again".
 constexpr unsigned rounds_until_shorter_waits = 720;
 
 }  // namespace

@@ -175,6 +175,8 @@ arrival_report own_segments::check_arrivals(const ring_table& ring,
   // A new segment's load counts as missing if we measure less than this fraction of the expected
   // load. If our other segments bring little load too, we are probably broken, and use 40 %.
   // Otherwise we use 15 %, because requests may just be cheaper here than on the previous member.
+  // Evidence: the test "a faulty member that counts a quarter of its load does not attract
+  // tenants".
   const double missing_below = proven_relative_load() < 0.5 ? 0.4 : 0.15;
   const auto max_low_rounds = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
   arrival_report report;
@@ -208,6 +210,7 @@ arrival_report own_segments::check_arrivals(const ring_table& ring,
     tracked.arrival.reset();
   }
   // If a load has stayed high, the caches may warm slowly, so we wait twice as long the next time.
+  // Evidence: the test "the load settles even if caches take almost seven minutes to warm".
   if (report.load_stayed_high)
     cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * min_cache_wait_rounds);
   report.has_cold_cache = std::ranges::any_of(tracked_, [](const auto& each) {

@@ -119,12 +119,12 @@ TEST_CASE("the load is balanced during a partition, and max_width still holds af
 TEST_CASE("the members that share a tenant are in different zones", "[balancer]") {
   auto setup = small_cluster(3, GENERATE(1u, 2u, 3u));
   setup.members = 9;
-  setup.zones = {"a", "b", "c"};
+  setup.zones = {"a", "a", "a", "b", "b", "b", "c", "c", "c"};
   balanced_cluster simulation(setup);
   simulation.run(120);
   std::set<member_id> zones;
   for (const member_id at : simulation.assignees(0))
-    zones.insert(at % 3);
+    zones.insert((at - 1) / 3);
   CHECK(zones.size() == 3);
 }
 
@@ -230,6 +230,65 @@ TEST_CASE(
   simulation.jump(2, 4);
   run_with_one_evacuating(300);
   CHECK(simulation.machine(simulation.assignees(2)[0]).claims().claims_only);
+}
+
+TEST_CASE("a member does not shed its small tenants while a peer is busier", "[balancer]") {
+  auto setup = small_cluster(1);
+  setup.tenants = 4000;
+  setup.skew = 0;
+  balanced_cluster simulation(setup);
+  simulation.jump(1, 1.2);
+  simulation.run(30);
+  simulation.jump(0, 2);
+  for (int second = 0; second < 200; second += 5) {
+    simulation.run(5);
+    REQUIRE_FALSE(simulation.machine(simulation.assignees(1)[0]).claims().claims_only);
+  }
+}
+
+TEST_CASE("an hour after repeated bursts, a member sheds its small tenants sooner again",
+          "[balancer]") {
+  auto setup = small_cluster(1);
+  setup.members = 5;
+  setup.tenants = 2500;
+  setup.skew = 0;
+  balanced_cluster simulation(setup);
+  const auto is_shedding = [&] {
+    return simulation.machine(simulation.assignees(0)[0]).claims().claims_only;
+  };
+  // Each burst doubles the wait, which is eight minutes in the end.
+  for (const int seconds : {170, 290}) {
+    simulation.jump(0, 2);
+    simulation.run(seconds);
+    REQUIRE(is_shedding());
+    simulation.jump(0, 0);
+    simulation.run(60);
+  }
+  simulation.run(3700);
+  simulation.jump(0, 2);
+  simulation.run(300);
+  CHECK(is_shedding());
+}
+
+TEST_CASE("a faulty member that counts a quarter of its load does not attract tenants",
+          "[balancer]") {
+  auto setup = small_cluster(1);
+  setup.members = 5;
+  setup.skew = 0.6;
+  balanced_cluster simulation(setup);
+  simulation.run(60);
+  simulation.set_cost(1, 0.25);
+  CHECK(simulation.run(400).busiest < 1.4);
+}
+
+TEST_CASE("the load settles even if caches take almost seven minutes to warm", "[balancer]") {
+  auto setup = small_cluster(1);
+  setup.members = 5;
+  setup.skew = 0.9;
+  setup.cold_seconds = 400;
+  balanced_cluster simulation(setup);
+  simulation.run(1200);
+  CHECK(simulation.run(1200).busiest < 2);
 }
 
 TEST_CASE(
