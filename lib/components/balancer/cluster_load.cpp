@@ -62,15 +62,13 @@ bool cluster_load::update_usual_load(std::span<const peer_report> reports, doubl
   if (normalized_loads.empty()) return false;
 
   // We estimate a typical member's load as the mean of these loads. Each is capped at twice the
-  // median, so that one hot member doesn't distort it. The result is at least our own load divided
-  // by the number of members, since the true mean can't be lower.
+  // median, so that one hot member doesn't distort it.
   if (is_own_representative) normalized_loads.push_back(own_load / capacity_);
   std::ranges::sort(normalized_loads);
   double sum = 0;
   for (const double load : normalized_loads)
     sum += std::min(load, 2 * normalized_loads[normalized_loads.size() / 2]);
-  const double mean = std::max({sum / static_cast<double>(normalized_loads.size()), min_load_,
-                                own_load / static_cast<double>(serving_members_)});
+  const double mean = std::max(sum / static_cast<double>(normalized_loads.size()), min_load_);
   // From round to round `mean` varies by a few per cent, so we smooth it. If it changes by a factor
   // of more than 1.5, the whole cluster's load has changed, and we adopt the new value immediately.
   const bool has_jumped = mean > 1.5 * usual_load_ || usual_load_ > 1.5 * mean;

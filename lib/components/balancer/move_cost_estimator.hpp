@@ -24,8 +24,8 @@ class move_cost_estimator {
   void learn(const move_cost& reported) { latest_ = std::max(latest_, reported); }
   /// Call this for each round in which we have planned offers.
   void note_offers() { test_rounds_ += is_testing() ? 1U : 0U; }
-  /// Segments with the stated load `expected` have moved to us, and brought the load `measured`.
-  void note_arrival(double expected, double measured, double fair_load);
+  /// Segments that have just moved to us have brought `factor` times their stated load.
+  void add_measurement(double factor);
   /// A new segment's load has stayed high for longer than we allow for cold caches. Its traffic may
   /// really have grown, so we no longer assume any extra load.
   void reset() { latest_ = {latest_.generation + 1, 1}; }
@@ -40,8 +40,6 @@ class move_cost_estimator {
   /// If no member has a measurement after this many rounds of test moves, we assume that moves
   /// cause no extra load.
   static constexpr unsigned max_test_rounds = 4;
-
-  void add_measurement(double factor);
 
   move_cost latest_;
   unsigned test_rounds_ = 0;
