@@ -90,6 +90,19 @@ TEST_CASE("variables that belong to no flag are ignored", "[flags]") {
   CHECK(self["service"].text() == "");
 }
 
+TEST_CASE("a misspelled variable is logged, and those of the agent's own flags are not",
+          "[flags]") {
+  process running(agent_command({"LIFERING_KEYFILE=/etc/key", "LIFERING_QUIT_ON_EOF=false"},
+                                {"--name=a", "--bind=127.0.0.1:0", "--cluster=test"}));
+  running.write("quit\n");
+  REQUIRE(running.wait(agent_patience) == 0);
+  using Catch::Matchers::ContainsSubstring;
+  CHECK_THAT(running.errors(),
+             ContainsSubstring(" warning a: Ignoring the unknown environment variable "
+                               "LIFERING_KEYFILE. Did you mean LIFERING_KEY_FILE?\n") &&
+                 !ContainsSubstring("QUIT_ON_EOF"));
+}
+
 TEST_CASE("an invalid value is rejected with an error that identifies its source", "[flags]") {
   using Catch::Matchers::ContainsSubstring;
   CHECK_THAT(

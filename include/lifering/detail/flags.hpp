@@ -82,15 +82,20 @@ struct flag {
     result[0].reject("true or false");
   }
 
-  /// The values of the flag's variable, or nothing if that is not set or is empty.
+  /// The name of the flag's environment variable.
   ///
-  /// Only the variables of known flags are read, and others are no error. Kubernetes sets
-  /// LIFERING_PORT, LIFERING_SERVICE_HOST and LIFERING_SERVICE_PORT in all pods of a namespace that
-  /// has a Service called lifering. So no flag may have one of these names.
-  std::optional<std::vector<flag_value>> values_in_environment() const {
+  /// Kubernetes sets LIFERING_PORT, LIFERING_SERVICE_HOST and LIFERING_SERVICE_PORT in all pods of
+  /// a namespace that has a Service called lifering. So no flag may have one of these names.
+  std::string variable_name() const {
     std::string variable = "LIFERING_";
     for (const char c : name)
       variable += c == '-' ? '_' : static_cast<char>(c - 'a' + 'A');
+    return variable;
+  }
+
+  /// The values of the flag's variable, or nothing if that is not set or is empty.
+  std::optional<std::vector<flag_value>> values_in_environment() const {
+    const std::string variable = variable_name();
     const char* content = std::getenv(variable.c_str());
     if (content == nullptr || *content == '\0') return std::nullopt;
     std::vector<std::string> texts(1);

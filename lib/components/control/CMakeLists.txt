@@ -14,7 +14,7 @@ lifering_layer(control
     changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
     peer_service.cpp pins.cpp status.cpp health_query.cpp health_response.cpp table_feed.cpp health_report.cpp views.cpp why.cpp
     server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp
-    settings/member_flags.cpp
+    settings/member_flags.cpp settings/unknown_variables.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}
   LINKS lifering lifering::microhttpd lifering::protobuf lifering::sodium nlohmann_json::nlohmann_json)
 # This library is built with -O1, because no lookup runs its code and -O3 takes 50 % longer to compile.

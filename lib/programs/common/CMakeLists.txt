@@ -15,7 +15,8 @@ endif()
 
 add_library(lifering_programs_common STATIC escape.cpp service.cpp)
 if(NOT LIFERING_CONTROL)
-  target_sources(lifering_programs_common PRIVATE ../../components/control/settings/member_flags.cpp)
+  target_sources(lifering_programs_common PRIVATE
+    ../../components/control/settings/member_flags.cpp ../../components/control/settings/unknown_variables.cpp)
   target_compile_definitions(lifering_programs_common PRIVATE LIFERING_WITHOUT_CONTROL)
 endif()
 target_link_libraries(lifering_programs_common

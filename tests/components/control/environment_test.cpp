@@ -5,6 +5,7 @@
 #include <map>
 
 #include "support/catch.hpp"
+#include "support/log_recorder.hpp"
 #include "support/scratch.hpp"
 
 namespace environment_test {
@@ -25,6 +26,58 @@ options read_with(const variables& given, options defaults = {.name = "a", .clus
   for (const auto& [name, value] : given)
     ::setenv(("LIFERING_" + name).c_str(), value.c_str(), 1);
   return lifering::options_from_environment(std::move(defaults));
+}
+
+/// The lines that are logged about one variable.
+std::vector<std::string> warnings_about(const std::string& name,
+                                        const std::string& value = "some-long-secret-value",
+                                        lifering::log_level level = lifering::log_level::info) {
+  lifering_test::log_recorder log;
+  read_with({{name, value}}, {.name = "a", .cluster = "c", .level = level, .log = log.sink()});
+  std::vector<std::string> lines = log.lines();
+  std::erase_if(lines, [&](const std::string& line) {
+    return line.find("variable LIFERING_" + name + '.') == line.npos;
+  });
+  return lines;
+}
+
+TEST_CASE("an unknown variable is logged with the likely name, and without its value",
+          "[environment]") {
+  const auto [given, likely] =
+      GENERATE(table<std::string, std::string>({{"KEYFILE", "KEY_FILE"},
+                                                {"KEY", "KEY_FILE"},
+                                                {"key_file", "KEY_FILE"},
+                                                {"SEEDS", "JOIN"},
+                                                {"SEED", "JOIN"},
+                                                {"PORT", "BIND"},
+                                                {"ADVERTIZE", "ADVERTISE"},
+                                                {"LOG_LEVEL", "LOG"},
+                                                {"CLUSTER_ID", "CLUSTER"},
+                                                {"CONTROL_TOKN", "CONTROL_TOKEN"},
+                                                {"COLOR", ""},
+                                                {"", ""}}));
+  CHECK(warnings_about(given, "secret") ==
+        std::vector{"Ignoring the unknown environment variable LIFERING_" + given + '.' +
+                    (likely.empty() ? "" : " Did you mean LIFERING_" + likely + '?')});
+}
+
+TEST_CASE("the variables of Kubernetes and of lifering's other programs cause no warning",
+          "[environment]") {
+  for (const std::string service : {"", "CACHE_"}) {
+    CHECK(warnings_about(service + "PORT", "tcp://10.0.0.1:7946").empty());
+    for (const char* name : {"SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_GOSSIP", "PORT_7946_TCP",
+                             "PORT_7946_UDP_ADDR"})
+      CHECK(warnings_about(service + name).empty());
+  }
+  for (const char* name : {"ZONE", "READ_TOKEN", "CONFIG", "MEMORY", "AT", "MEMBER_HOST", "RING",
+                           "RING_tenants", "CLUSTER_tenants"})
+    CHECK(warnings_about(name).empty());
+}
+
+TEST_CASE("an unknown variable is not logged if it is empty, or if warnings are off",
+          "[environment]") {
+  CHECK(warnings_about("KEYFILE", "").empty());
+  CHECK(warnings_about("KEYFILE", "x", lifering::log_level::error).empty());
 }
 
 TEST_CASE("environment variables override their options, and the other options keep their defaults",
