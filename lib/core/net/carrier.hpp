@@ -24,6 +24,15 @@
 
 namespace lifering::net {
 
+/// Whether the error only shows that a peer has stopped or doesn't respond. Failure detection
+/// reports that, so these errors aren't logged. Any other may be the only sign of a mistake.
+inline bool is_peer_down(std::error_code error) {
+  using enum std::errc;
+  error = io::to_standard(error);
+  return error == connection_refused || error == connection_reset || error == broken_pipe ||
+         error == timed_out;
+}
+
 /// The callbacks by which a carrier reports datagrams. They are called on the strand, and may send
 /// datagrams or close the carrier.
 class datagram_handler {
@@ -36,8 +45,8 @@ class datagram_handler {
   virtual void peer_port_closed(const endpoint& peer,
                                 std::optional<std::span<const std::uint8_t>> quote) = 0;
 
-  /// A datagram could not be sent because of a problem of our own host, such as no route or no
-  /// buffers. This is called from within send() or flush(), so it must not call them.
+  /// A datagram could not be sent, for example because there is no route or it is too large. This
+  /// is called from within send() or flush(), so it must not call them.
   virtual void datagram_failed(const endpoint& to, std::error_code error) = 0;
 
   /// Called when the carrier has reported all datagrams and errors that it has for now. The handler
@@ -92,16 +101,10 @@ class carrier {
     /// default, the system chooses.
     endpoint wildcard_source{};
 
-    /// Counts a datagram that could not be sent. If the error shows a problem of our own host, also
-    /// calls the handler's datagram_failed(). Errors that concern only this datagram or its
-    /// destination are just counted.
+    /// Counts a datagram that could not be sent, and reports it unless the peer is merely down.
     void report_send_error(const endpoint& to, std::error_code error) const {
-      using enum std::errc;
       ++count.send_errors;
-      if (error == no_buffer_space || error == not_enough_memory || error == network_unreachable ||
-          error == network_down || error == host_unreachable || error == operation_not_permitted ||
-          error == permission_denied)
-        datagrams->datagram_failed(to, error);
+      if (!is_peer_down(error)) datagrams->datagram_failed(to, error);
     }
   };
 

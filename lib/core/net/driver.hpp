@@ -123,7 +123,9 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     not_encrypted,
     key,
     transport,
+    invalid,
     send,
+    stream,
     accept,
     moved,
     count_

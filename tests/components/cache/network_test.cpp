@@ -278,6 +278,15 @@ TEST_CASE(
   node.expect({"connected 3", "1 from 3"});
 }
 
+TEST_CASE("a connection that fails on this host is reported with its address and its error") {
+  // The first can't be parsed, and TCP can't connect to the second.
+  const std::string address = GENERATE("no address", "224.0.0.1:9");
+  node_under_test node;
+  node.connections.maintain({address}, {});
+  REQUIRE(node.run_until([&] { return !node.events.empty(); }));
+  CHECK(node.events[0].starts_with("failed to connect to the cache node at " + address + ": "));
+}
+
 TEST_CASE("each kind of handshake failure is reported by the matching event") {
   node_under_test node;
   node.accept_as(peer_address(2), identity_of(2)).socket.close();

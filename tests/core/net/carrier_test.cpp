@@ -219,7 +219,7 @@ TEST_CASE("a transport is flushed only after a send, and not used after it is cl
   port.send({}, bytes);
   port.flush();
   port.flush();
-  for (const auto error : {std::errc::network_down, std::errc::message_size}) {
+  for (const auto error : {std::errc::network_down, std::errc::connection_refused}) {
     test.network->send_error = std::make_error_code(error);
     port.send({}, bytes);
   }

@@ -28,6 +28,27 @@ TEST_CASE("the startup log line reports the bound and advertised addresses, and 
                  Catch::Matchers::ContainsSubstring("UDP buffers"));
 }
 
+TEST_CASE("the first log line reports whether traffic is encrypted") {
+  const auto [mode, expected] = GENERATE(table<std::optional<encryption_mode>, std::string>(
+      {{std::nullopt, "; not encrypted;"},
+       {encryption_mode::off, "; not encrypted;"},
+       {encryption_mode::accept, "; encrypted, but accepts unencrypted packets;"},
+       {encryption_mode::require, "; encrypted;"}}));
+  asio::io_context context;
+  log_recorder log;
+  auto options = quick_options("logged", "0.0.0.0:0");
+  options.log = base::logger(log.sink(), log_level::info);
+  if (mode) {
+    const auto keys = std::make_shared<keyring>();
+    keys->add(std::string(64, 'a'));
+    keys->set_mode(*mode);
+    options.keys = keys;
+  }
+  peer logged(context, std::move(options));
+  REQUIRE_FALSE(logged.driver().open());
+  CHECK_THAT(log.lines().at(0), Catch::Matchers::ContainsSubstring(expected));
+}
+
 TEST_CASE("listening beyond loopback without an encryption key or an allow list logs one warning") {
   const std::string bind = GENERATE("0.0.0.0:0", "[::]:0", "127.0.0.1:0", "[::1]:0");
   const std::string protection = GENERATE("none", "empty keyring", "key", "allow list");

@@ -180,7 +180,9 @@ TEST_CASE(
 TEST_CASE("a failed send is logged with its address and its error") {
   using enum std::errc;
   const std::pair<std::string, std::errc> cases[] = {{"10.0.0.2:1", network_unreachable},
-                                                     {"[2001:db8::2]:1", no_buffer_space}};
+                                                     {"[2001:db8::2]:1", no_buffer_space},
+                                                     {"10.0.0.2:1", message_size},
+                                                     {"10.0.0.2:1", invalid_argument}};
   for (const auto& [to, error] : cases) {
     faked_member test;
     add_members(test.driver(), {to});
@@ -190,6 +192,28 @@ TEST_CASE("a failed send is logged with its address and its error") {
         "Failed to send a packet to " + to + ": " + make_error_code(error).message();
     CHECK(test.log.lines() == std::vector{line});
   }
+}
+
+TEST_CASE("failed sends are logged at a limited rate, and not at all if the peer is merely down") {
+  const auto error = GENERATE(std::errc::address_not_available, std::errc::connection_refused,
+                              std::errc::timed_out);
+  faked_member test;
+  add_members(test.driver(), {"10.0.0.2:1"});
+  test.network->send_error = make_error_code(error);
+  for (int i = 0; i < 3; ++i)
+    test.member->send("10.0.0.2:1", "text", /*reliable=*/false);
+  CHECK(test.driver().count().send_errors >= 3);
+  CHECK(test.log.lines().size() == (error == std::errc::address_not_available ? 1 : 0));
+}
+
+TEST_CASE("a malformed packet is logged with its sender's address") {
+  faked_member test;
+  std::vector<std::uint8_t> bytes;
+  wire::codec("test", nullptr).encode(ping_for(test.driver()), bytes);
+  bytes.pop_back();
+  test.network->receiver->datagram_received(address_of("10.0.0.2:5"), bytes);
+  run_ready(test.context);
+  CHECK(test.log.contains("Dropped a packet from 10.0.0.2:5: the packet is truncated"));
 }
 
 /// Begins an inspection of the address. `found` gets its result.
@@ -219,6 +243,20 @@ TEST_CASE("the driver reports a closed port and the result of a stream to the pr
   CHECK(found->udp == errc::unreachable);
   CHECK(found->tcp == (has_route ? errc::not_a_member : errc::unreachable));
   CHECK(found->tcp_connected == has_route);
+}
+
+TEST_CASE("a failed connection is logged with its error, unless the peer is down or unreachable") {
+  using enum std::errc;
+  const auto error = GENERATE(too_many_files_open, connection_refused, timed_out, host_unreachable);
+  std::optional<inspection> found;
+  faked_member test;
+  inspect(test, "10.0.0.2", found);
+  test.network->receiver->peer_refused(address_of("10.0.0.2"));
+  test.network->connects.at(0)(make_error_code(error), nullptr);
+  REQUIRE(run_until(test.context, [&] { return found.has_value(); }));
+  CHECK(test.log.contains("Failed to communicate with a peer over a connection: " +
+                          make_error_code(error).message()) == (error == too_many_files_open));
+  CHECK(test.log.lines().size() == (error == too_many_files_open ? 1 : 0));
 }
 
 TEST_CASE("nothing is sent to an address outside of the allowed networks") {

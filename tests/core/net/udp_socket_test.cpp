@@ -164,9 +164,7 @@ TEST_CASE("a dual-stack socket reports an IPv4 peer by its IPv4 address") {
   CHECK(v6.arrivals[0].text == "to six");
 }
 
-TEST_CASE(
-    "a failed send is counted, is reported if the fault is local, and does not affect other "
-    "sends") {
+TEST_CASE("a failed send is counted and reported, and does not affect other sends") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0");
@@ -181,9 +179,10 @@ TEST_CASE(
   CHECK(other.arrivals[0].text == "first");
   CHECK(other.arrivals[1].text == "last");
   CHECK(one.count.send_errors == 3);
-  REQUIRE(one.failed.size() == 1);
-  CHECK(one.failed[0].first == forbidden);
-  CHECK(one.failed[0].second == std::errc::permission_denied);
+  REQUIRE(one.failed.size() == 3);
+  CHECK(one.failed[1].first == forbidden);
+  CHECK(one.failed[1].second == std::errc::permission_denied);
+  CHECK(one.failed[2].second == std::errc::message_size);
   CHECK(one.closed_ports.empty());
 }
 

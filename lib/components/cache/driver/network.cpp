@@ -52,7 +52,10 @@ struct network::connection final : net::connection_user, std::enable_shared_from
     if (net::io::to_standard(error) == std::errc::connection_refused)
       owner.events_.on_port_closed(address, began);
     if (net::io::to_standard(error) == std::errc::connection_reset) return fail();
-    if (error) return owner.close(shared_from_this());
+    if (error) {
+      owner.report_dial_error(address, error);
+      return owner.close(shared_from_this());
+    }
     deadline = clock_now() + owner.response_timeout_;
     read();
     write();
@@ -205,12 +208,20 @@ void network::dial_missing_peers() {
   }
   for (const std::string& address : missing) {
     // After an error, such as a lack of descriptors, the next call dials this address again.
-    std::error_code ignored;
-    auto stream = port_.make_connection(address, ignored);
-    if (!stream) continue;
+    std::error_code error;
+    auto stream = port_.make_connection(address, error);
+    if (!stream) {
+      report_dial_error(address, error);
+      continue;
+    }
     connections_.push_back(std::make_shared<connection>(*this, std::move(stream), address, true));
     connections_.back()->stream->connect(connections_.back());
   }
+}
+
+void network::report_dial_error(const std::string& address, std::error_code error) {
+  if (net::is_peer_down(error)) return;
+  events_.on_error("failed to connect to the cache node at " + address + ": " + error.message());
 }
 
 void network::on_read(const connection_ptr& from, std::size_t size) {

@@ -95,6 +95,7 @@ class network {
   /// Closes the connection if it is unwanted or unresponsive, and otherwise does its periodic work.
   void check_connection(const connection_ptr& each, instant previous_check);
   void dial_missing_peers();
+  void report_dial_error(const std::string& address, std::error_code error);
   void on_read(const connection_ptr& from, std::size_t size);
   void decode_input(const connection_ptr& from);
   /// After a read, notes whether the peer has confirmed our messages, and confirms the peer's.

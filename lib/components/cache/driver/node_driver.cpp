@@ -415,6 +415,7 @@ void node_driver::on_messages(node_id from, std::vector<message>& messages) {
 
 void node_driver::on_error(const std::string& explanation) {
   // Runbook: closed the connection to peer, blocked by a firewall, rejected by the allow list
+  // Runbook: failed to connect to the cache node
   limited_log_(warning_kind::network, log_level::warning, memory_store::clock::now(),
                [&] { return explanation; });
 }
