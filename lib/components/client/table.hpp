@@ -1,5 +1,5 @@
-// A ring table as a client holds it, and the parser of its format. examples/guide/ring-table.md
-// specifies the format, and lib/components/control/table_feed.cpp writes it.
+// A ring table as a client holds it, and the parser of its format. lib/protocols.md specifies the
+// format, and lib/components/control/table_feed.cpp writes it.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // GET /ring/table: a table with the owner of each segment, for clients that are not members.
-// examples/guide/ring-table.md specifies the request and the format.
+// lib/protocols.md specifies the request and the format.
 #pragma once
 
 #include <chrono>

@@ -76,9 +76,19 @@ lifering::ring_client_options following(std::string_view names) {
   return given;
 }
 
+/// The section of the specification that has the test vectors.
+std::string test_vectors() {
+  std::ostringstream file;
+  file << std::ifstream(LIFERING_EXAMPLES "/../lib/protocols.md").rdbuf();
+  const std::string page = file.str();
+  const auto begin = page.find("\n### Test vectors\n");
+  REQUIRE(begin != std::string::npos);
+  return page.substr(begin, page.find("\n#", begin + 1) - begin);
+}
+
 /// The specification's test vector.
 std::string specified_table() {
-  std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
+  std::istringstream page(test_vectors());
   std::string table;
   for (std::string line; std::getline(page, line);) {
     if ((table.empty() && !line.starts_with("4c525431")) || line.find(" # ") == line.npos) continue;
@@ -174,7 +184,7 @@ TEST_CASE("the client's lookups match the specification's test vectors") {
   CHECK(table.owner("") == nullptr);
   CHECK(table.route("", 1) == nullptr);
 
-  std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
+  std::istringstream page(test_vectors());
   int rows = 0;
   for (std::string line; std::getline(page, line);) {
     if (std::ranges::count(line, '|') != 8 || !line.starts_with("| `")) continue;
