@@ -9,6 +9,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # For each group of settings, the headers and the structs that it covers.
 GROUPS = {
     "options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
+    "run_options": [("cluster", "run_options")],
     "ownership_options": [("ownership", "ownership_options")],
     "cache_node_options": [("cache/options", "cache_node_options")],
     "cache_options": [("cache/options", "cache_options")],
@@ -22,7 +23,7 @@ GROUPS = {
 def fields_of(header, struct):
     text = (ROOT / f"include/lifering/{header}.hpp").read_text()
     body = re.search(rf"^struct (?:LIFERING_API )?{struct} {{\n(.*?)^}};", text, re.M | re.S)[1]
-    fields = re.findall(r"^  (?!//|friend|using)\w[\w:<>]* (\w+)(?:{| = )", body, re.M)
+    fields = re.findall(r"^  (?!//|friend|using)\w[\w:<>]*(?:\(.*\)>)? (\w+)(?:{| = )", body, re.M)
     assert fields, struct
     return fields
 

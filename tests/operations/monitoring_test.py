@@ -78,7 +78,8 @@ class Monitoring(unittest.TestCase):
     def test_each_alert_has_a_test_and_a_row_in_the_runbook(self):
         names = set(re.findall(r"- alert: (\w+)", ALERTS))
         self.assertEqual(names, set(re.findall(r'alertname="(\w+)"', ALERTS_TEST)))
-        self.assertEqual(names, set(re.findall(r"^\| +`(Lifering\w+)` +\|", (EXAMPLES / "guide/runbook.md").read_text(), re.M)))
+        first_cells = re.findall(r"^\|([^|\n]*)", (EXAMPLES / "guide/runbook.md").read_text(), re.M)
+        self.assertEqual(names, set(re.findall(r"`(Lifering\w+)`", "".join(first_cells))))
 
     def test_prometheus_evaluates_each_alert(self):
         def health():
