@@ -61,8 +61,8 @@ int main() {
   lifering::cluster a(network.options("a"));
   lifering::cluster b(network.options("b"));
   database db;
-  bank at_a{a.start(), db};
-  bank at_b{b.start(), db};
+  bank at_a{a, db};
+  bank at_b{b, db};
   a.serve_when_joined().or_throw();
   b.serve_when_joined().or_throw();
   if (!lifering::testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }))

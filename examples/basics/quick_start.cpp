@@ -1,17 +1,15 @@
-// Starts three members in one process, and looks up a key before and after its owner leaves.
+// Usage: quick_start IP. Prints the owner of a key whenever keys move.
 #include <iostream>
 #include <lifering/cluster.hpp>
 
-int main() {
-  const std::vector<std::string> seeds{"127.0.0.1:7001"};
-  lifering::cluster a({.name = "a", .cluster = "shop", .bind = "127.0.0.1:7001", .seeds = seeds});
-  lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:7002", .seeds = seeds});
-  lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:7003", .seeds = seeds});
-  for (lifering::cluster* member : {&a, &b, &c})
-    member->serve_when_joined().or_throw();
-  c.await_agreement().or_throw();  // Waits until all members have the same ring.
-
-  std::cout << "user:42 belongs to " << a.owner("user:42")->name << '\n';
-  c.leave().or_throw();
-  std::cout << "user:42 belongs to " << a.owner("user:42")->name << '\n';
+int main(int argc, char** argv) {
+  if (argc != 2) return 2;
+  const std::string ip = argv[1];
+  lifering::cluster cluster(
+      {.name = ip, .cluster = "shop", .bind = ip + ":7946", .seeds = {"127.0.0.1:7946"}});
+  cluster.on_event([&](const lifering::ring_event& event) {
+    const auto owner = cluster.owner("alice");
+    if (owner && event.moved > 0) std::cout << "alice belongs to " << owner->name << std::endl;
+  });
+  return cluster.run();  // Joins, takes its share of the keys, and leaves on Ctrl-C or SIGTERM.
 }

@@ -23,7 +23,14 @@ endforeach()
 
 lifering_add_test(guide.page_checks_can_fail COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
 lifering_add_test(guide.every_option_is_listed COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/settings_test.py LABELS long)
-lifering_add_test(guide.stability_page_has_the_real_sizes COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py LABELS long)
+lifering_add_test(guide.index_has_the_real_sizes COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/sizes_test.py LABELS long)
+
+lifering_add_test(guide.quick_start COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/quick_start_test.py $<TARGET_FILE:quick_start>
+  LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+if(TARGET divide_jobs)
+  lifering_add_test(guide.membership COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/membership_test.py $<TARGET_FILE:divide_jobs>
+    LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endif()
 
 if(TARGET greeter)
   lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
@@ -53,7 +60,7 @@ if(TARGET user_cache)
   lifering_program(user_cache_writer SOURCES user_cache_writer.cpp LINKS lifering::cache)
 endif()
 follow_page(cache user_cache user_cache_writer)
-follow_page(balancer route_tenants)
+follow_page(placements route_tenants)
 follow_page(grpc grpc_greeter grpc_greet)
 follow_page(shop shop)
 

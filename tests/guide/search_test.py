@@ -32,7 +32,7 @@ QUESTIONS = [
     ("Python client", "Python and other languages"),
     ("split brain", "Guarantees"),
     ("TTL for cache entries", "TTL"),
-    ("callback when a node dies", "get notified"),
+    ("callback when a node dies", "Get notified"),
     ("FetchContent", "Add lifering to your build"),
     ("install with vcpkg", "Conan, vcpkg and Bazel"),
     ("Why is a member missing?", "Why is a member missing?"),

@@ -1,4 +1,4 @@
-"""The table in stability.md must state how many lines of code each component has, without comments and empty lines, to within a tenth."""
+"""The table in the guide's index must state how many lines of code each component has, without comments and empty lines, to within a tenth."""
 import pathlib
 import re
 
@@ -17,7 +17,7 @@ COMPONENTS = {
     "lifering": ["lib", "include"],  # Whatever is left.
 }
 
-page = (ROOT / "examples/guide/stability.md").read_text()
+page = (ROOT / "examples/guide/README.md").read_text()
 counted, wrong = set(), []
 for component, patterns in COMPONENTS.items():
     places = [place for pattern in patterns for place in ROOT.glob(pattern)]
@@ -27,5 +27,5 @@ for component, patterns in COMPONENTS.items():
     print(f"{component}: {lines} lines")
     stated = re.search(rf"^\| (?:`lifering::)?{component}\b[^|]*\| +([\d,]+) +\|", page, re.M)
     if not stated or abs(int(stated[1].replace(",", "")) - lines) > lines / 10:
-        wrong.append(f"{component} has {lines} lines, but stability.md says {stated and stated[1]}")
+        wrong.append(f"{component} has {lines} lines, but the index says {stated and stated[1]}")
 assert not wrong, "\n".join(wrong)

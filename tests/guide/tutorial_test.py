@@ -81,7 +81,7 @@ def steps_of_page():
     """Returns each `sh` block that runs the members, paired with its output: the `text` block that follows it, if there is one."""
     page = TUTORIAL.read_text()
     steps = []
-    for language, text in re.findall(r"^```(\w+)\n(.*?)^```", page[page.index("\n## 3. "):page.index("\n## How to get")], re.M | re.S):
+    for language, text in re.findall(r"^```(\w+)\n(.*?)^```", page[page.index("\n## 3. "):page.index("\n## Prepare for")], re.M | re.S):
         if language == "sh":
             steps.append((text, ""))
         else:
