@@ -74,5 +74,5 @@ int main(int argc, char** argv) try {
   return router.run(*server);  // Replaces server->Wait().
 } catch (const std::exception& error) {
   std::cerr << "grpc_greeter: " << error.what() << '\n';
-  return 1;
+  return 2;
 }
