@@ -50,7 +50,7 @@ SECTIONS = [
      "time series for each pin, claim or dedicated member in the cluster:\n"
      "\n"
      "- A _pin_ is a key that an operator has assigned to a specific member.\n"
-     "- A _claim_ is a range of key hashes that the [balancer](balancer.md) has assigned to a specific\n"
+     "- A _claim_ is a range of key hashes that the [balancer](placements.md#move-hot-tenants) has assigned to a specific\n"
      "  member.\n"
      "- A _dedicated member_ is reserved for the keys that are pinned to it."),
     ("Ownership", "lifering_ownership_",
@@ -70,7 +70,7 @@ SECTIONS = [
      "- `lifering_cache_loads_total` and `lifering_cache_load_failures_total` are not exported.\n"
      "- `lifering_cache_clients` is exported only by `lifering-cache`."),
     ("Balancer", "lifering_balancer_",
-     "A member exports the following metrics if it uses the [balancer component](balancer.md)."),
+     "A member exports the following metrics if it uses the [balancer component](placements.md#move-hot-tenants)."),
     ("HAProxy and nginx", "lifering_table_",
      "The [Lua scripts for HAProxy and nginx](proxies.md) export the following metrics. These metrics are\n"
      "served by the proxy on its own port, not by the members."),
