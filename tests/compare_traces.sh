@@ -48,7 +48,7 @@ build_of() {
   echo "$directory"
 }
 
-# trace BUILD COMPONENT FILE: writes the line "CHECKSUM SEED CASE" for each run, as tests/support/trace.hpp does.
+# trace BUILD COMPONENT FILE: writes the line "CHECKSUM SEED CASE" for each run, as tests/support/inspection/trace.hpp does.
 trace() {
   local program run filter=()
   # The two builds may differ in their layout. The tests of packaging have further builds inside them.

@@ -23,9 +23,9 @@ namespace asio = boost::asio;
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/testing.hpp>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/members.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/members.hpp"
 
 using namespace std::chrono_literals;
 using lifering::monitor;

@@ -17,7 +17,7 @@ import threading
 import time
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 from servers import HOST, PATIENCE, certify, freeze, import_grpc, start, wait_until
 
 grpc = import_grpc()

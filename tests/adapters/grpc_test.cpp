@@ -19,10 +19,10 @@
 
 #include "echo.grpc.pb.h"
 #include "raw_grpc.hpp"
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/own_host.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/members/own_host.hpp"
 
 namespace {
 

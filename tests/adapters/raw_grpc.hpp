@@ -15,8 +15,8 @@
 #include <utility>
 #include <vector>
 
-#include "support/catch.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/own_host.hpp"
 
 namespace raw_grpc {
 

@@ -14,11 +14,11 @@
 #include <map>
 #include <thread>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/members.hpp"
-#include "support/own_host.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/members.hpp"
+#include "support/members/own_host.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace {
 

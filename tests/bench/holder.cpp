@@ -2,10 +2,10 @@
 //
 //     holder NAME IP:PORT STORE TENANTS SEED...
 //
-// STORE is as tests/support/named_store.hpp reads it. All other options are the defaults. It leaves
-// when its standard input ends. Each line of its output is `EVENT TENANT TIME`, in seconds of the
-// monotonic clock, which all processes share. It responds to each line of input with `requests
-// COUNT TIME`, which counts its calls of the store.
+// STORE is as tests/support/members/named_store.hpp reads it. All other options are the defaults.
+// It leaves when its standard input ends. Each line of its output is `EVENT TENANT TIME`, in
+// seconds of the monotonic clock, which all processes share. It responds to each line of input with
+// `requests COUNT TIME`, which counts its calls of the store.
 #include <chrono>
 #include <cstdio>
 #include <iostream>
@@ -20,7 +20,7 @@
 #include <thread>
 #include <vector>
 
-#include "support/named_store.hpp"
+#include "support/members/named_store.hpp"
 
 namespace {
 

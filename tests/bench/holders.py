@@ -29,7 +29,7 @@ import threading
 import time
 from time import monotonic as now
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 import namespaces
 import servers
 from namespaces import NODE as STORE_IP, run

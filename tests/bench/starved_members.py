@@ -17,7 +17,7 @@ import tempfile
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
+sys.path.insert(0, str(HERE.parent / "support/hosts"))
 import namespaces
 from agents import Agent, wait_until_idle
 from compare_clusters import RUNS

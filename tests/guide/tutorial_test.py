@@ -20,7 +20,7 @@ import threading
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
+sys.path.insert(0, str(ROOT / "tests/support/hosts"))
 import namespaces
 from servers import PATIENCE, eventually, wait_until
 

@@ -39,7 +39,7 @@ target_link_libraries(flooder PRIVATE lifering_base lifering_ring lifering_swim 
 set_target_properties(flooder PROPERTIES CXX_EXTENSIONS OFF)
 
 lifering_test_program(flood_test
-  SOURCES ${PROJECT_SOURCE_DIR}/tests/support/resources.cpp flood_test.cpp network.cpp
+  SOURCES ${PROJECT_SOURCE_DIR}/tests/support/inspection/resources.cpp flood_test.cpp network.cpp
   LINKS lifering_event_checks)
 lifering_add_test(flood COMMAND flood_test ~[raw] LABELS process long PROPERTIES RUN_SERIAL ON)
 lifering_add_test(flood.raw COMMAND flood_test [raw] LABELS process long

@@ -3,7 +3,7 @@
 #include <string>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using std::chrono::seconds;

@@ -3,8 +3,8 @@
 #include <string>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -4,7 +4,7 @@
 #include <thread>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using std::chrono::milliseconds;

@@ -9,9 +9,9 @@
 #include <sstream>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
-#include "support/resources.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/resources.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using std::chrono::seconds;

@@ -19,7 +19,7 @@
 #include <stdexcept>
 #include <system_error>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test {
 namespace {

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-#include "support/event_checks.hpp"
+#include "support/processes/event_checks.hpp"
 
 namespace lifering_test {
 

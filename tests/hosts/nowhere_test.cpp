@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using std::chrono::milliseconds;

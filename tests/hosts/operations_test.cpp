@@ -6,8 +6,8 @@
 #include <iostream>
 
 #include "hosts/network.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -13,7 +13,7 @@ import sys
 import time
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 from servers import start, wait_until
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"

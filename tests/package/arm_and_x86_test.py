@@ -14,7 +14,7 @@ import re
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 from servers import HOST, eventually
 
 WORK, NATIVE = pathlib.Path(sys.argv[1]), sys.argv[2:]

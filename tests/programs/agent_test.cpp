@@ -3,8 +3,8 @@
 
 #include <map>
 
-#include "support/catch.hpp"
-#include "support/event_checks.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/event_checks.hpp"
 
 using namespace lifering_test;
 

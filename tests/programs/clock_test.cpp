@@ -8,9 +8,9 @@
 #include <fstream>
 #include <iostream>
 
-#include "support/catch.hpp"
-#include "support/event_checks.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/event_checks.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

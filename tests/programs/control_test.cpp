@@ -9,11 +9,11 @@
 #include <filesystem>
 #include <fstream>
 
-#include "support/agent.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
-#include "support/sanitized.hpp"
-#include "support/skipped.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/assertions/skipped.hpp"
+#include "support/processes/agent.hpp"
+#include "support/processes/key_file.hpp"
 
 namespace control_test {
 namespace {

@@ -6,9 +6,9 @@
 #include <filesystem>
 #include <fstream>
 
-#include "support/agent.hpp"
-#include "support/catch.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/agent.hpp"
+#include "support/processes/scratch.hpp"
 
 using namespace lifering_test;
 

@@ -1,7 +1,7 @@
 // The agent's flags and commands for keys. tests/core/net has rollouts and rotations under load.
-#include "support/agent.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/agent.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -1,7 +1,7 @@
 // Flags from the command line, the environment and a file. All programs share the code for them.
-#include "support/agent.hpp"
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/agent.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -22,8 +22,8 @@
 #include <set>
 #include <thread>
 
-#include "support/catch.hpp"
-#include "support/signals.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/signals.hpp"
 
 namespace lifering_test {
 namespace {

@@ -10,7 +10,7 @@
 #include <fstream>
 #include <thread>
 
-#include "support/agent.hpp"
+#include "support/processes/agent.hpp"
 
 namespace {
 

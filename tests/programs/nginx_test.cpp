@@ -5,7 +5,7 @@
 #include <iostream>
 
 #include "programs/proxy.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 

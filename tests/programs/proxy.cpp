@@ -10,8 +10,8 @@
 #include <fstream>
 #include <set>
 
-#include "support/catch.hpp"
-#include "support/key_file.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/key_file.hpp"
 
 namespace lifering_test {
 namespace {

@@ -9,7 +9,7 @@
 #include <thread>
 #include <vector>
 
-#include "support/agent.hpp"
+#include "support/processes/agent.hpp"
 
 namespace lifering_test {
 

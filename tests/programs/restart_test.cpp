@@ -8,11 +8,11 @@
 #include <span>
 #include <stdexcept>
 
-#include "support/attempts.hpp"
-#include "support/catch.hpp"
-#include "support/event_checks.hpp"
-#include "support/key_file.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/attempts.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/processes/event_checks.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

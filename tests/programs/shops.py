@@ -10,7 +10,7 @@ import sys
 import time
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / "support"), str(TESTS / "proxies")]
+sys.path[:0] = [str(TESTS / "support/hosts"), str(TESTS / "proxies")]
 from proxies import EXAMPLES, PATIENCE, Haproxy, Processes, eventually, fetch, skip_without
 from servers import Postgres
 

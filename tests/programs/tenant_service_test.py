@@ -18,7 +18,7 @@ import tempfile
 import threading
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 from servers import PATIENCE, Postgres, freeze, unread_bytes_at, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]

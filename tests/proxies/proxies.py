@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 from servers import HOST, PATIENCE, eventually
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"

@@ -5,7 +5,7 @@
 
 #include "cluster/lifecycle/owned_keys.hpp"
 #include "sim/simulation.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

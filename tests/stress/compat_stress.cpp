@@ -4,7 +4,7 @@
 #include <thread>
 
 #include "ring/ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "ring/publication/publication.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

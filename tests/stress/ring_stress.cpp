@@ -20,7 +20,7 @@
 #include <vector>
 
 #include "ring/publication/hazard_pointers.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

@@ -14,10 +14,10 @@
 #include <thread>
 
 #include "balancer/machine.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/members.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/members.hpp"
 
 namespace balancer_test {
 

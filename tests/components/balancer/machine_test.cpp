@@ -9,8 +9,8 @@
 
 #include "balancer/counter.hpp"
 #include "balancer/messages.hpp"
-#include "support/catch.hpp"
-#include "support/hex.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/hex.hpp"
 
 namespace machine_test {
 

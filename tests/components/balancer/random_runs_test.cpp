@@ -9,8 +9,8 @@
 
 #include "balancer/machine.hpp"
 #include "ring/hashing/mix64.hpp"
-#include "support/catch.hpp"
-#include "support/trace.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/trace.hpp"
 
 namespace random_runs_test {
 

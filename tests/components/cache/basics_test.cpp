@@ -1,9 +1,9 @@
 // The class cache, as the guide uses it, on the in-memory network. It needs no Asio.
 #include "cache/caching_member.hpp"
-#include "support/catch.hpp"
-#include "support/own_host.hpp"
-#include "support/sanitized.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering {
 namespace {

@@ -11,8 +11,8 @@
 #include <thread>
 
 #include "caching_member.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/allocations.hpp"
 
 namespace lifering {
 namespace {

@@ -12,8 +12,8 @@
 #include <thread>
 
 #include "cache/caching_member.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace lifering::cache_driver_test {
 namespace {

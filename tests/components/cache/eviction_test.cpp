@@ -1,7 +1,7 @@
 // What a full cache evicts.
 #include "cache/shards/sweep.hpp"
 #include "simulated_cache.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::eviction_test {
 namespace {

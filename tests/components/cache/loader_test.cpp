@@ -15,9 +15,9 @@
 
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/members.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/members.hpp"
 
 namespace lifering_test {
 namespace {

@@ -6,8 +6,8 @@
 #include <lifering/cache/asio.hpp>
 
 #include "cache/shards/loopback.hpp"
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
 
 namespace lifering_test {
 namespace {

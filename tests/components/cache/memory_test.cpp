@@ -5,7 +5,7 @@
 
 #include "cache/caching_member.hpp"
 #include "cache/loading/cache_store.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::memory_test {
 namespace {

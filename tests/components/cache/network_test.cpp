@@ -6,9 +6,9 @@
 #include <asio/read.hpp>
 #include <list>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering::cache_detail::network_test {
 namespace {

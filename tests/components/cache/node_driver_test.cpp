@@ -7,10 +7,10 @@
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
 #include "cache/shards/register_store.hpp"
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/log_recorder.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering::cache_detail::node_driver_test {
 namespace {

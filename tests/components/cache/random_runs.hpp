@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "base/rng.hpp"
-#include "support/trace.hpp"
+#include "support/inspection/trace.hpp"
 
 namespace lifering_test {
 

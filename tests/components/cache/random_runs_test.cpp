@@ -9,8 +9,8 @@
 #include "cache/loading/single_flight.hpp"
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/simulator.hpp"
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
 
 namespace lifering_test {
 

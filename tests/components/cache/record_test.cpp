@@ -6,8 +6,8 @@
 #include <string>
 
 #include "cache/loading/cache_store.hpp"
-#include "support/catch.hpp"
-#include "support/hex.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/hex.hpp"
 
 namespace lifering_test::record_test {
 namespace {

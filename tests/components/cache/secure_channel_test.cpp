@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/bytes.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/keys.hpp"
 
 namespace lifering::cache_detail::channel_tests {

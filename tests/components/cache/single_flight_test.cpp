@@ -2,7 +2,7 @@
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/sweep.hpp"
 #include "simulated_cache.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::single_flight_test {
 namespace {

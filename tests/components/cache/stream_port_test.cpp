@@ -1,7 +1,7 @@
 #include "cache/driver/stream_port.hpp"
 
 #include "net/fake_transport.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 TEST_CASE("the cache cannot open a plain TCP port if the member's transport authenticates peers") {
   asio::io_context context;

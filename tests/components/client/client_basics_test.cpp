@@ -4,9 +4,9 @@
 #include <lifering/ring_client.hpp>
 #include <lifering/testing.hpp>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace client_basics_test {
 namespace {

@@ -21,9 +21,9 @@
 #include "control/server/listening_socket.hpp"
 #include "control/support.hpp"
 #include "control/table_feed.hpp"
-#include "support/attempts.hpp"
-#include "support/hex.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/attempts.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/inspection/hex.hpp"
 
 namespace {
 

@@ -3,7 +3,7 @@
 
 #include "ring/hashing/mix64.hpp"
 #include "ring/ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;

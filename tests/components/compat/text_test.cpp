@@ -2,7 +2,7 @@
 #include <lifering/compat.hpp>
 
 #include "ring/ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;

@@ -5,8 +5,8 @@
 #include <lifering/cluster/options.hpp>
 #include <string>
 
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace {
 

@@ -9,8 +9,8 @@
 #include "control/json.hpp"
 #include "control/server/listening_socket.hpp"
 #include "support.hpp"
-#include "support/key_file.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -1,7 +1,7 @@
 // The conclusions of `lifering why`, from synthetic evidence. tests/hosts has real faults.
 #include "control/diagnosis.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace diagnosis_test {
 namespace {

@@ -4,9 +4,9 @@
 #include <lifering/cluster/options.hpp>
 #include <map>
 
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace environment_test {
 namespace {

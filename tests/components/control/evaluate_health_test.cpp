@@ -3,7 +3,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_report.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace evaluate_health_test {
 namespace {

@@ -19,7 +19,7 @@ import time
 import unittest
 import unittest.mock
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support/hosts"))
 from servers import HOST, PATIENCE, eventually, freeze
 
 AGENT = sys.argv.pop(1)

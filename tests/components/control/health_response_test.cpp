@@ -1,8 +1,8 @@
 // The encoding of the responses to a health query.
 #include "control/health_response.hpp"
 
-#include "support/catch.hpp"
-#include "support/hex.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/hex.hpp"
 
 namespace {
 

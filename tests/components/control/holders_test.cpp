@@ -9,8 +9,8 @@
 #include <stdexcept>
 
 #include "support.hpp"
-#include "support/members.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/members/members.hpp"
 
 namespace lifering_test {
 namespace {

@@ -11,10 +11,10 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_response.hpp"
-#include "support/catch.hpp"
-#include "support/json.hpp"
-#include "support/members.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/members.hpp"
+#include "support/processes/json.hpp"
+#include "support/processes/scratch.hpp"
 
 using namespace lifering_test;
 using Catch::Matchers::ContainsSubstring;

@@ -13,8 +13,8 @@
 #include "control/health_response.hpp"
 #include "control/json.hpp"
 #include "support.hpp"
-#include "support/log_recorder.hpp"
-#include "support/members.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/members.hpp"
 
 namespace routes_test {
 namespace {

@@ -13,11 +13,11 @@
 #include "control/server/access.hpp"
 #include "control/server/listening_socket.hpp"
 #include "support.hpp"
-#include "support/freezer.hpp"
-#include "support/log_recorder.hpp"
-#include "support/members.hpp"
-#include "support/sanitized.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/members/freezer.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/members.hpp"
 
 namespace {
 

@@ -12,8 +12,8 @@
 #include "base/system/descriptor.hpp"
 #include "control/server/listening_socket.hpp"
 #include "support.hpp"
-#include "support/key_file.hpp"
-#include "support/skipped.hpp"
+#include "support/assertions/skipped.hpp"
+#include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
 

@@ -7,10 +7,10 @@
 #include <thread>
 
 #include "base/system/descriptor.hpp"
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/members.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/members.hpp"
+#include "support/members/own_host.hpp"
 
 namespace {
 

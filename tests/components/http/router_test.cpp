@@ -9,12 +9,12 @@
 #include <lifering/http.hpp>
 #include <thread>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/members.hpp"
-#include "support/own_host.hpp"
-#include "support/signals.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/inspection/signals.hpp"
+#include "support/members/members.hpp"
+#include "support/members/own_host.hpp"
 
 /// How far the calling thread's monotonic clock is ahead. A key function can thus skip time for the
 /// router's thread alone.

@@ -6,7 +6,7 @@
 #include "http/rules/hang_detector.hpp"
 #include "http/rules/port_budget.hpp"
 #include "http/rules/retry_rule.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::http_detail {
 namespace {

@@ -9,11 +9,11 @@
 #include <thread>
 
 #include "ownership/test_member.hpp"
-#include "support/attempts.hpp"
-#include "support/catch.hpp"
-#include "support/idle.hpp"
-#include "support/members.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/attempts.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/inspection/idle.hpp"
+#include "support/members/members.hpp"
 
 namespace lifering_test::holders::driver {
 namespace {

@@ -3,8 +3,8 @@
 
 #include "seeds.hpp"
 #include "simulator.hpp"
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
 
 namespace lifering_test::holders {
 namespace {

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "seeds.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::holders {
 namespace large_group_test {

@@ -5,7 +5,7 @@
 #include "cluster/lifecycle/health.hpp"
 #include "seeds.hpp"
 #include "simulator.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::holders {
 namespace {

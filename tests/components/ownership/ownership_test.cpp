@@ -8,10 +8,10 @@
 #include <thread>
 
 #include "ownership/test_member.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/inspection/allocations.hpp"
 
 namespace lifering_test::holders {
 namespace {

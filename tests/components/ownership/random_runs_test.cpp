@@ -6,7 +6,7 @@
 #include <span>
 
 #include "seeds.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::holders {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "ownership/group_state.hpp"
 #include "ownership/session_table.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::holders {
 namespace {

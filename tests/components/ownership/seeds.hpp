@@ -6,8 +6,8 @@
 #include <string>
 
 #include "simulator.hpp"
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
 
 namespace lifering_test::holders {
 

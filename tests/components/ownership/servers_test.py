@@ -21,7 +21,7 @@ import threading
 import time
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support/hosts"))
 import servers
 
 PROGRAM, SERVER_PROGRAMS = sys.argv[1:3]

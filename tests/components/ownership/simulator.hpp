@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "ownership/key_machine.hpp"
-#include "support/trace.hpp"
+#include "support/inspection/trace.hpp"
 
 namespace lifering_test::holders {
 

@@ -1,6 +1,6 @@
 // Uses a lease store that needs a server, on behalf of servers_test.py.
 //
-//     store_client STORE          STORE is as tests/support/named_store.hpp reads it
+//     store_client STORE          STORE is as tests/support/members/named_store.hpp reads it
 //
 // It reads one command a line, and responds to each with a line that is "ok" or an error message.
 //     check    runs the conformance test; may print "freeze" or "thaw" and wait for a line
@@ -36,7 +36,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "support/named_store.hpp"
+#include "support/members/named_store.hpp"
 
 namespace {
 

@@ -7,9 +7,9 @@
 #include <thread>
 
 #include "ownership/test_member.hpp"
-#include "support/catch.hpp"
-#include "support/scratch.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace lifering_test::holders::stores {
 namespace {

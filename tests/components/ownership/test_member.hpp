@@ -9,7 +9,7 @@
 #include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 
-#include "support/log_recorder.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace lifering_test::holders {
 

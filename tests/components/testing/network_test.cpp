@@ -2,7 +2,7 @@
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;

@@ -1,6 +1,6 @@
 #include "base/allow_list.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::base {
 namespace {

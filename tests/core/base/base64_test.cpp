@@ -1,7 +1,7 @@
 // The base64 of the etcd store and of memcached's meta commands.
 #include "base/base64.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 TEST_CASE("base64 is padded, and has the standard alphabet", "[base]") {
   const auto [bytes, text] = GENERATE(table<std::string, std::string>(

@@ -2,7 +2,7 @@
 #include <lifering/cluster/endpoint.hpp>
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::endpoint;
 using namespace std::string_literals;

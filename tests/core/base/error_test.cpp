@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <limits>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering::base;
 

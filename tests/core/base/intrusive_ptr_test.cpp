@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

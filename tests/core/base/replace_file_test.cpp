@@ -7,8 +7,8 @@
 #include <iterator>
 #include <string>
 
-#include "support/catch.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace lifering::base {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <type_traits>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

@@ -10,7 +10,7 @@
 #include <span>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::base::rng;
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::base::scratch;
 

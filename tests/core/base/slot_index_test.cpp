@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::base::rng;
 using lifering::base::slot_index;

@@ -2,7 +2,7 @@
 
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 TEST_CASE("a small_vector and its copies keep their elements below and above the inline size") {
   lifering::base::small_vector<int, 2> list;

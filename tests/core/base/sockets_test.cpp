@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/system/descriptor.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::base {
 namespace {

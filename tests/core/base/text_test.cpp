@@ -2,7 +2,7 @@
 #include "base/text.hpp"
 
 #include "base/log.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::base;

@@ -7,8 +7,8 @@
 
 #include "base/threads/callback_thread.hpp"
 #include "base/threads/thread_pool.hpp"
-#include "support/catch.hpp"
-#include "support/signals.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/signals.hpp"
 
 using lifering_test::blocked_signals;
 

@@ -2,7 +2,7 @@
 #include "base/wide.hpp"
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering::base;
 

@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include "cluster/facade_support.hpp"
-#include "support/attempts.hpp"
-#include "support/catch.hpp"
-#include "support/name_server.hpp"
+#include "support/assertions/attempts.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/name_server.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;

@@ -3,8 +3,8 @@
 #include <latch>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;

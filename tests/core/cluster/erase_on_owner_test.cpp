@@ -9,10 +9,10 @@
 #include <mutex>
 #include <thread>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/idle.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/inspection/idle.hpp"
 
 namespace erase_on_owner_test {
 namespace {

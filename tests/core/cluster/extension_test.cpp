@@ -4,7 +4,7 @@
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace extension_test {
 namespace {

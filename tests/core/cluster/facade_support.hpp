@@ -19,12 +19,12 @@
 #include <thread>
 #include <vector>
 
-#include "support/eventually.hpp"
-#include "support/freezer.hpp"
-#include "support/members.hpp"
-#include "support/own_host.hpp"
-#include "support/sanitized.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/assertions/thrown_by.hpp"
+#include "support/members/freezer.hpp"
+#include "support/members/members.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering_test {
 

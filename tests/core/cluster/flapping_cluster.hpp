@@ -8,8 +8,8 @@
 #include <string_view>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace lifering_test {
 

@@ -8,7 +8,7 @@
 #include <thread>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;

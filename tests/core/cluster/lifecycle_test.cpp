@@ -4,10 +4,10 @@
 
 #include "cluster/facade_support.hpp"
 #include "cluster/flapping_cluster.hpp"
-#include "support/attempts.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/attempts.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace lifecycle_test {
 namespace {

@@ -12,7 +12,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "cluster/test_hooks.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using namespace std::chrono_literals;

@@ -12,7 +12,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "cluster/memory_network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test {
 

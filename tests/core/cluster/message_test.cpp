@@ -3,7 +3,7 @@
 #include <latch>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;

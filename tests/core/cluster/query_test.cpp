@@ -2,7 +2,7 @@
 #include <future>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 

@@ -5,7 +5,7 @@
 #include <span>
 
 #include "cluster/memory_member.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using lifering::endpoint;

@@ -16,10 +16,10 @@
 #include <vector>
 
 #include "cluster/test_hooks.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/members.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/members/members.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace routing_test {
 namespace {

@@ -4,8 +4,8 @@
 #include <future>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace run_test {
 namespace {

@@ -7,9 +7,9 @@
 #include <numeric>
 #include <thread>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/thrown_by.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/thrown_by.hpp"
 
 namespace {
 

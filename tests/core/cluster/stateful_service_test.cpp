@@ -2,7 +2,7 @@
 #include <lifering/cluster/routing.hpp>
 
 #include "facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace stateful_service_test {
 namespace {

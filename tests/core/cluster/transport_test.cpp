@@ -5,7 +5,7 @@
 #include <thread>
 
 #include "cluster/memory_member.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
 using lifering::errc;

@@ -12,7 +12,7 @@
 #include <span>
 
 #include "cluster/facade_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test::upgrades {
 namespace {

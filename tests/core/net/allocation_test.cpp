@@ -4,8 +4,8 @@
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/allocations.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net {

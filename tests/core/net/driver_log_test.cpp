@@ -2,8 +2,8 @@
 #include <lifering/error.hpp>
 
 #include "net/peer.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace lifering::net {
 namespace {

@@ -5,7 +5,7 @@
 #include "net/address.hpp"
 #include "net/driver.hpp"
 #include "net/peer.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::net {
 namespace {

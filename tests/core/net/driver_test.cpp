@@ -14,9 +14,9 @@
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/skipped.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/skipped.hpp"
+#include "support/members/log_recorder.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net {

@@ -13,7 +13,7 @@
 #include "net/driver.hpp"
 #include "net/peer.hpp"
 #include "net/virtual_time.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net::test {

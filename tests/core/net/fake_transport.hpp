@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "net/peer.hpp"
-#include "support/log_recorder.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace lifering::net::test {
 

@@ -9,8 +9,8 @@
 
 #include "net/encrypted_group.hpp"
 #include "net/sent_datagrams.hpp"
-#include "support/catch.hpp"
-#include "support/skipped.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/skipped.hpp"
 
 namespace lifering::net {
 namespace {

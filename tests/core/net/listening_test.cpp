@@ -4,8 +4,8 @@
 #include "base/system/port.hpp"
 #include "net/address.hpp"
 #include "net/carrier.hpp"
-#include "support/catch.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering::net {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::net {
 namespace {

@@ -13,7 +13,7 @@
 
 #include "net/driver.hpp"
 #include "net/loop.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::net::test {
 

@@ -14,8 +14,8 @@
 
 #include "net/dns/name_lookup.hpp"
 #include "net/loop.hpp"
-#include "support/catch.hpp"
-#include "support/name_server.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/name_server.hpp"
 
 namespace lifering::net {
 namespace {

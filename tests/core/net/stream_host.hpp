@@ -15,7 +15,7 @@
 
 #include "net/loop.hpp"
 #include "net/stream_set.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/envelope.hpp"
 
 namespace lifering::net::test {

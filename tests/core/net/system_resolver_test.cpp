@@ -4,8 +4,8 @@
 #include <vector>
 
 #include "net/dns/name_lookup.hpp"
-#include "support/catch.hpp"
-#include "support/name_server.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/name_server.hpp"
 
 namespace lifering::net {
 namespace {

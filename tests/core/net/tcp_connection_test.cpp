@@ -11,8 +11,8 @@
 
 #include "base/system/port.hpp"
 #include "net/loop.hpp"
-#include "support/catch.hpp"
-#include "support/own_host.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/own_host.hpp"
 
 #ifdef __linux__
 

@@ -4,7 +4,7 @@
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
-#include "support/log_recorder.hpp"
+#include "support/members/log_recorder.hpp"
 #include "wire/keys.hpp"
 
 namespace lifering::net::tcp_transport_test {

@@ -2,7 +2,7 @@
 #include <asio/executor_work_guard.hpp>
 
 #include "net/fake_transport.hpp"
-#include "support/name_server.hpp"
+#include "support/members/name_server.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net::transport_test {

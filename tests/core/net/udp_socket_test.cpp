@@ -6,7 +6,7 @@
 
 #include "net/loop.hpp"
 #include "net/sockets/listening.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::net {
 namespace {

@@ -4,8 +4,8 @@
 #include <functional>
 
 #include "ring/ring_support.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/allocations.hpp"
 
 using namespace ring_test;
 using lifering_test::allocations;

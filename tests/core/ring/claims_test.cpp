@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace claims_test {
 namespace {

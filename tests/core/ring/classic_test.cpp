@@ -2,7 +2,7 @@
 #include <map>
 
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 using lifering::errc;

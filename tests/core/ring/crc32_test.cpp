@@ -4,7 +4,7 @@
 
 #include "ring/hashing/crc32.hpp"
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace {
 

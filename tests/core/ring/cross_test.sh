@@ -64,7 +64,7 @@ build() {
 }
 build layer -O2 "${layer[@]}"
 build tests -Og "${tests[@]/*\/balance_test.cpp/cstdint}"  # Statistics are the same everywhere.
-build main -O0 "$root"/tests/support/catch_main.cpp
+build main -O0 "$root"/tests/support/assertions/catch_main.cpp
 "$compiler" -static -o "$work/ring_test" "$work"/{layer,tests,main}.o -lpthread
 
 # That case takes half of the time, and has nothing that depends on the processor.

@@ -2,7 +2,7 @@
 #include <lifering/ring/hash.hpp>
 
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "ring/ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace ring_test {
 

@@ -5,7 +5,7 @@
 
 #include "ring/oracle_rows.hpp"
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 

@@ -5,7 +5,7 @@
 
 #include "base/text.hpp"
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 

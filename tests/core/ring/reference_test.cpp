@@ -7,7 +7,7 @@
 
 #include "ring/rendezvous.hpp"
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 using namespace lifering::ring_detail;

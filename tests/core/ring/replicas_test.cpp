@@ -4,7 +4,7 @@
 #include <set>
 
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 

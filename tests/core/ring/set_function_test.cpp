@@ -4,7 +4,7 @@
 #include <map>
 
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 

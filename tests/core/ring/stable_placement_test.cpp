@@ -2,7 +2,7 @@
 // placement must change, increase `revision` in placement.cpp and update these values.
 #include "ring/hashing/mix64.hpp"
 #include "ring_support.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace ring_test;
 using lifering::ring_detail::hash64;

@@ -1,7 +1,7 @@
 // The range of weights, and how they are parsed and printed.
 #include <lifering/ring/weight.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::weight;
 

@@ -1,7 +1,7 @@
 // Faults and races while a newcomer's advertised address is being verified.
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/test_cluster.hpp"
 
 using namespace lifering;

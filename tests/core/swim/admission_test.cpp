@@ -1,7 +1,7 @@
 // Admission: an unknown process must ack a ping at its advertised address before it is gossiped.
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/membership/candidates.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/newcomer.hpp"

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/allocations.hpp"
 #include "swim/protocol.hpp"
 #include "swim/state/gossip_queue.hpp"
 

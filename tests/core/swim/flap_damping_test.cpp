@@ -2,7 +2,7 @@
 // minute. The scenarios damped-* and flip-flop test the same together with the lifecycle.
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

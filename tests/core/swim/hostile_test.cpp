@@ -4,7 +4,7 @@
 #include <limits>
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 
 using namespace lifering;

@@ -3,7 +3,7 @@
 // cases.
 #include <algorithm>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -1,7 +1,7 @@
 // What every member observes when a peer joins, fails, refutes, leaves or restarts.
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

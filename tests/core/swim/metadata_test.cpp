@@ -1,7 +1,7 @@
 // Metadata is gossiped, as a part of its member's record.
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/test_cluster.hpp"
 
 using namespace lifering;

@@ -2,7 +2,7 @@
 // older process does. The other process waits until the winner is gone.
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/newcomer.hpp"
 #include "swim/support/test_cluster.hpp"

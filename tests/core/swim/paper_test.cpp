@@ -4,7 +4,7 @@
 #include <set>
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/papers.hpp"
 
 using namespace lifering;

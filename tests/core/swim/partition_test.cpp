@@ -1,7 +1,7 @@
 // Partitions of any length heal automatically; tombstones of failed and left members.
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/test_cluster.hpp"
 
 using namespace lifering;

@@ -5,7 +5,7 @@
 #include <lifering/error.hpp>
 #include <set>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -1,7 +1,7 @@
 // Anti-entropy in large clusters: a small difference never costs an exchange of whole views.
 #include <variant>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -2,7 +2,7 @@
 // suspicions of itself, and rejoins automatically.
 #include <algorithm>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -1,7 +1,7 @@
 // Updates about third parties are trusted from members, but not from unknown senders.
 #include <algorithm>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/newcomer.hpp"
 

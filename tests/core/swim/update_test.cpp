@@ -1,7 +1,7 @@
 // How updates from gossip and from views are applied, and how long they are retransmitted.
 #include <algorithm>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "support/allocations.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/inspection/allocations.hpp"
 #include "wire/codec.hpp"
 #include "wire/raw.hpp"
 

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <set>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::endpoint;
 using lifering::wire::challenger;

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/random_packet.hpp"
 
 using lifering::base::rng;

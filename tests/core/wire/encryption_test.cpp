@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 #include "wire/encryption/challenger.hpp"
 #include "wire/encryption/cipher.hpp"

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 #include "wire/random_packet.hpp"
 #include "wire/raw.hpp"

@@ -12,7 +12,7 @@
 #include <variant>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/frame_reader.hpp"

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/keys.hpp"
 
 namespace lifering::wire::handshake_test {

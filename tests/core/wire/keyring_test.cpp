@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
-#include "support/catch.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/scratch.hpp"
 #include "wire/encryption/key_file.hpp"
 #include "wire/keys.hpp"
 

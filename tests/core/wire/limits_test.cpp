@@ -1,7 +1,7 @@
 // The limits on the fields of a well-formed body. A packet that exceeds one is rejected.
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 #include "wire/raw.hpp"
 

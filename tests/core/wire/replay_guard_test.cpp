@@ -7,7 +7,7 @@
 #include <string>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::base::rng;
 using lifering::wire::replay_guard;

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/keys.hpp"

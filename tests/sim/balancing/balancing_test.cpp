@@ -4,7 +4,7 @@
 
 #include "sim/balancing/balanced_cluster.hpp"
 #include "sim/balancing/faults.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

@@ -7,7 +7,7 @@
 #include "sim/checks/disagreement.hpp"
 #include "sim/simulation.hpp"
 #include "sim/world/record_pool.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

@@ -4,7 +4,7 @@
 #include <optional>
 
 #include "sim/world/cluster.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

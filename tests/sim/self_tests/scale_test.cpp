@@ -2,7 +2,7 @@
 #include <algorithm>
 
 #include "sim/crowd.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

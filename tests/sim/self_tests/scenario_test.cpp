@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "sim/language/random_scenario.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

@@ -7,7 +7,7 @@
 #include "sim/language/random_scenario.hpp"
 #include "sim/report.hpp"
 #include "sim/sweep.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

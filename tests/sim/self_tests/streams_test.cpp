@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

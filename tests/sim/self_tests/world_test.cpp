@@ -7,7 +7,7 @@
 #include "sim/world/faults.hpp"
 #include "sim/world/hosts.hpp"
 #include "sim/world/network.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;

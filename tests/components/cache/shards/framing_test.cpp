@@ -11,7 +11,7 @@
 #include "cache/wire/codec.hpp"
 #include "cache/wire/liveness.hpp"
 #include "register_store.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::cache_detail {
 namespace {

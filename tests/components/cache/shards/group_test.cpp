@@ -1,7 +1,7 @@
 // Partial reports between one state machine and scripted peers, and the traffic of a large
 // group.
 #include "large_cache.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::cache_detail {
 namespace {

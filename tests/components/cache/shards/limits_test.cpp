@@ -5,7 +5,7 @@
 #include "cache/store/read_gate.hpp"
 #include "cache/wire/codec.hpp"
 #include "simulator.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering::cache_detail::limits_test {
 namespace {

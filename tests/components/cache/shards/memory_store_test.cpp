@@ -5,7 +5,7 @@
 #include "cache/store/item_table.hpp"
 #include "cache/store/read_gate.hpp"
 #include "register_store.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 /// It is null unless the program runs under AddressSanitizer.
 extern "C" [[gnu::weak]] int __asan_address_is_poisoned(const volatile void* address);

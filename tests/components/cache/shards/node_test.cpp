@@ -16,10 +16,10 @@
 #include "history.hpp"
 #include "loopback.hpp"
 #include "register_store.hpp"
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/own_host.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering_test {
 namespace {

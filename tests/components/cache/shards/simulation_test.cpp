@@ -2,7 +2,7 @@
 // sets how many there are of each kind. The nodes follow the rules of the embedded cache, or with
 // LIFERING_CACHE_PROGRAM=1 those of lifering-cache.
 #include "simulator.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "sweep.hpp"
 
 namespace lifering_test {

@@ -5,8 +5,8 @@
 #include <cstdlib>
 
 #include "simulator.hpp"
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
 
 namespace lifering_test {
 

@@ -5,7 +5,7 @@
 
 #include "loopback.hpp"
 #include "register_store.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test {
 namespace {

@@ -3,7 +3,7 @@
 
 #include <asio/io_context.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::event_kind;
 using lifering::message;

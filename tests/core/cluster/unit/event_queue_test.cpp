@@ -4,7 +4,7 @@
 #include <map>
 
 #include "base/rng.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::event_kind;
 using lifering::member_event;

@@ -2,7 +2,7 @@
 #include <lifering/cluster/options.hpp>
 #include <lifering/compat.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace foreign_placement_test {
 

@@ -1,7 +1,7 @@
 // When health reports take effect, with each time checked from both sides.
 #include "cluster/lifecycle/health.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace std::chrono_literals;
 using lifering::base::time_point;

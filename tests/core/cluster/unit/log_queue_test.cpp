@@ -9,9 +9,9 @@
 #include <utility>
 #include <vector>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/log_recorder.hpp"
 
 namespace {
 

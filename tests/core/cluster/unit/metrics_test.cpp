@@ -10,7 +10,7 @@
 #include <sstream>
 
 #include "cluster/monitor/measurements.hpp"
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::metric;
 using lifering::to_prometheus;

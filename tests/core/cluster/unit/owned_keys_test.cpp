@@ -5,7 +5,7 @@
 #include <random>
 #include <set>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace owned_keys_test {
 namespace {

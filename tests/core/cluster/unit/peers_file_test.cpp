@@ -4,10 +4,10 @@
 #include <filesystem>
 #include <fstream>
 
-#include "support/catch.hpp"
-#include "support/eventually.hpp"
-#include "support/log_recorder.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/processes/scratch.hpp"
 
 using lifering::endpoint;
 using lifering::cluster_detail::peers_file;

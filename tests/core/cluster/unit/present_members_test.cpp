@@ -3,7 +3,7 @@
 
 #include <lifering/cluster/member.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using lifering::member_phase;
 using lifering::member_state;

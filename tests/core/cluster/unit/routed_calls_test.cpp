@@ -1,7 +1,7 @@
 // When the fault of an unreachable peer begins and ends, in virtual time.
 #include "cluster/monitor/routed_calls.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace routed_calls_test {
 namespace {

@@ -8,9 +8,9 @@
 #include "cluster/routing/pins.hpp"
 #include "cluster/routing/pins_file.hpp"
 #include "cluster/validation.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace lifering_test::stable_formats {
 namespace {

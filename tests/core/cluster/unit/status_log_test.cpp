@@ -2,8 +2,8 @@
 #include "cluster/monitor/status_log.hpp"
 
 #include "net/rejection_log.hpp"
-#include "support/catch.hpp"
-#include "support/log_recorder.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/members/log_recorder.hpp"
 
 using namespace std::chrono_literals;
 using lifering::connectivity;

@@ -2,7 +2,7 @@
 
 #include <chrono>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 TEST_CASE("warm-up increases the weight in ten equal steps, and restarts after a drain",
           "[cluster]") {

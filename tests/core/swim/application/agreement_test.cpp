@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/fixture.hpp"
 #include "swim/support/test_cluster.hpp"
 

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/state/broadcast_queue.hpp"
 #include "swim/support/test_cluster.hpp"
 

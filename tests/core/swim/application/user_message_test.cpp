@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <lifering/error.hpp>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/support/test_cluster.hpp"
 
 using namespace lifering;

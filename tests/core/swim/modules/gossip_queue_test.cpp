@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering::swim;
 using lifering::base::rng;

@@ -4,7 +4,7 @@
 
 #include <chrono>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/state/round_trip.hpp"
 
 using namespace lifering;

@@ -1,7 +1,7 @@
 // The conditions under which a member with a late event loop detects a mass start.
 #include "swim/state/overload.hpp"
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace overload_test {
 namespace {

@@ -1,5 +1,5 @@
 // What a packet retains after clear().
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 #include "swim/values/message.hpp"
 
 using namespace lifering::swim;

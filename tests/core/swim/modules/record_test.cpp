@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

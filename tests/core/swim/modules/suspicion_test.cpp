@@ -4,7 +4,7 @@
 #include <chrono>
 #include <string>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -1,9 +1,9 @@
 // Random runs of small clusters, in which the machine's own assertions must hold too.
 #include <cstdint>
 
-#include "support/catch.hpp"
-#include "support/sanitized.hpp"
-#include "support/trace.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/inspection/trace.hpp"
 #include "swim/random/random_run.hpp"
 
 using namespace lifering::swim::test;

@@ -3,9 +3,9 @@
 
 #include <string>
 
-#include "support/agent.hpp"
-#include "support/catch.hpp"
-#include "support/scratch.hpp"
+#include "support/assertions/catch.hpp"
+#include "support/processes/agent.hpp"
+#include "support/processes/scratch.hpp"
 
 namespace lifering_test {
 

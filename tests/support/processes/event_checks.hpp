@@ -4,7 +4,7 @@
 #include <chrono>
 #include <string>
 
-#include "support/agent.hpp"
+#include "support/processes/agent.hpp"
 
 namespace lifering_test {
 

@@ -1,4 +1,4 @@
-#include "support/resources.hpp"
+#include "support/inspection/resources.hpp"
 
 #include <unistd.h>
 

@@ -1,9 +1,9 @@
 // The main of every test program, in a separate file because Catch2 version 2 puts its whole
 // implementation here.
 #define CATCH_CONFIG_RUNNER
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
-#include "support/skipped.hpp"
+#include "support/assertions/skipped.hpp"
 
 namespace {
 

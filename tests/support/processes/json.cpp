@@ -1,4 +1,4 @@
-#include "support/json.hpp"
+#include "support/processes/json.hpp"
 
 #include <nlohmann/json.hpp>
 

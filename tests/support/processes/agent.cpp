@@ -1,4 +1,4 @@
-#include "support/agent.hpp"
+#include "support/processes/agent.hpp"
 
 #include <signal.h>
 
@@ -9,8 +9,8 @@
 #include <stdexcept>
 #include <utility>
 
-#include "support/own_host.hpp"
-#include "support/sanitized.hpp"
+#include "support/assertions/sanitized.hpp"
+#include "support/members/own_host.hpp"
 
 namespace lifering_test {
 namespace {

@@ -1,4 +1,4 @@
-#include "support/event_checks.hpp"
+#include "support/processes/event_checks.hpp"
 
 #include <algorithm>
 #include <iomanip>
@@ -6,7 +6,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test {
 namespace {

@@ -23,7 +23,7 @@ import time
 PATIENCE = 120  # Seconds to wait for anything.
 # A loopback address of this run alone, so that its fixed ports are free.
 HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
-OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/deploy"
+OPERATIONS = pathlib.Path(__file__).resolve().parents[3] / "examples/deploy"
 
 
 def eventually(condition, describe=lambda: "timed out"):

@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "support/eventually.hpp"
-#include "support/json.hpp"
-#include "support/process.hpp"
+#include "support/assertions/eventually.hpp"
+#include "support/processes/json.hpp"
+#include "support/processes/process.hpp"
 
 namespace lifering_test {
 

@@ -1,9 +1,9 @@
-#include "support/trace.hpp"
+#include "support/inspection/trace.hpp"
 
 #include <cstdlib>
 #include <fstream>
 
-#include "support/catch.hpp"
+#include "support/assertions/catch.hpp"
 
 namespace lifering_test {
 
