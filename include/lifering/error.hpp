@@ -2,9 +2,10 @@
 //
 //   - Errors caused by the network, a peer, a client or a file are returned as a `result`. Examples
 //     are an unresponsive seed and an empty key.
-//   - Programming errors, such as an invalid option, are thrown as std::system_error. A function
-//     aborts instead only where its documentation says so. cluster::start() and
-//     options_from_environment() also throw for an address or a file that they can't use.
+//   - Programming errors, such as an invalid option or a message sent before the member has
+//     started, are thrown as std::system_error. A function aborts instead only where its
+//     documentation says so. cluster::start() and options_from_environment() also throw for an
+//     address or a file that they can't use.
 //
 // Either way you get a code to compare with `errc`, and a message that includes the invalid value.
 //

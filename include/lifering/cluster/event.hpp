@@ -11,8 +11,9 @@
 //     follows. Each ring event's `before` is the previous one's `after`.
 //   - A member receives no `joined` about itself when it starts, but it does receive `updated`.
 //
-// Events are numbered from 1 without gaps. If 4096 events or 64 MiB of rings are queued for slow
-// listeners, events about the same subject are merged. The last state is always delivered.
+// The events of cluster::on_event() are numbered from 1 without gaps. If 4096 events or 64 MiB of
+// rings are queued for slow listeners, events about the same subject are merged. The last state is
+// always delivered.
 #pragma once
 
 #include <chrono>
