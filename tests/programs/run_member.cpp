@@ -148,6 +148,7 @@ lifering::run_options run_settings() {
   // before the server is listening.
   if (has("late-handler")) {
     settings.is_healthy = [is_listening = false]() mutable {
+      if (is_listening) print("the server is listening");
       if (!std::exchange(is_listening, true)) install_framework_handler();
       return true;
     };

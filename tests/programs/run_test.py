@@ -194,6 +194,12 @@ class Start(Case):
         self.assertEqual(member.status(), 0)
         self.assertNotIn("is ready", member.text())
 
+    def test_a_frameworks_late_handler_does_not_get_a_signal_during_the_wait_for_a_seed(self):
+        freeze(self.start_peer().process, True)
+        member = self.start(3, "late-handler").expect("the server is listening")
+        member.send(signal.SIGTERM)
+        self.assertEqual(member.status(), 0)
+
     def test_a_signal_at_any_moment_of_the_start_ends_the_process(self):
         self.start_peer()
         for attempt in range(20):

@@ -118,9 +118,9 @@ signal_watch::~signal_watch() {
   if (--process_signals::runs == 0 && !has_signal()) process_signals::restore();
 }
 
-void signal_watch::take_signals() const {
+void signal_watch::retake_signals() {
   const std::lock_guard lock(process_signals::mutex);
-  process_signals::take(true);
+  if (process_signals::runs > 0) process_signals::take(true);
 }
 
 bool signal_watch::has_signal() const {

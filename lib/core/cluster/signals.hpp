@@ -27,15 +27,16 @@ class signal_memory {
 /// previous handlers. Thread-safe.
 class signal_watch {
  public:
-  /// Calls take_signals().
+  /// Replaces the current handlers with ours. A signal that is ignored stays ignored, as SIGINT is
+  /// in a shell's background job.
   signal_watch();
   ~signal_watch();
   signal_watch(const signal_watch&) = delete;
   signal_watch& operator=(const signal_watch&) = delete;
 
-  /// Replaces the current handlers with ours. A signal that is ignored stays ignored, as SIGINT is
-  /// in a shell's background job.
-  void take_signals() const;
+  /// Replaces the handlers again if any signal_watch exists. A framework such as Crow installs its
+  /// own on another thread, before it listens.
+  static void retake_signals();
 
   bool has_signal() const;
   /// Blocks until a signal has arrived, or cancel() has been called. Returns has_signal().

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "cluster/api/request.hpp"
+#include "cluster/signals.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {
@@ -211,7 +212,10 @@ void extension::report(const component& target, std::optional<component_report> 
 
 void extension::report_health(const component& target, component_health health) const {
   cluster_driver& driver = cluster_driver::of(*cluster_);
-  if (driver.components().report_health(target, health)) driver.request_commit();
+  if (!driver.components().report_health(target, health)) return;
+  // The application's server is listening now, but the member may wait much longer for its peers.
+  if (health == component_health::good) cluster_detail::signal_watch::retake_signals();
+  driver.request_commit();
 }
 
 std::map<std::string, component_report> extension::component_reports() const {

@@ -25,9 +25,8 @@ class leave_signals final : component {
   bool wait() const { return watch_.wait(); }
 
  private:
-  /// A framework such as Crow installs its handlers on another thread, before it listens.
   void on_serve() override {
-    if (!has_served_.exchange(true)) watch_.take_signals();
+    if (!has_served_.exchange(true)) signal_watch::retake_signals();
   }
   void on_end() override { watch_.cancel(); }
 
