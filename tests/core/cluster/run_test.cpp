@@ -133,5 +133,17 @@ TEST_CASE("a member takes keys only while its health check passes", "[run][long]
   check = behavior::passes;
 }
 
+TEST_CASE("a member that is reported as unhealthy before run() takes no keys", "[run]") {
+  cluster member(never_failing_options("a"));
+  monitor(member).set_health(false);
+  const background_run run(member, {});
+
+  CHECK(eventually([&] { return member.readiness().reason.ends_with(R"(of "set_health")"); }));
+  member.update({.metadata = "later"});
+  CHECK(member.self().phase == member_phase::joining);
+  monitor(member).set_health(true);
+  CHECK(reaches(member, member_phase::serving));
+}
+
 }  // namespace
 }  // namespace run_test
