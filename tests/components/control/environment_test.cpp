@@ -46,6 +46,8 @@ TEST_CASE("an unknown variable is logged with the likely name, and without its v
   const auto [given, likely] =
       GENERATE(table<std::string, std::string>({{"KEYFILE", "KEY_FILE"},
                                                 {"KEY", "KEY_FILE"},
+                                                {"ENCRYPTION_KEY", "KEY_FILE"},
+                                                {"CONTROL_PORT", "CONTROL"},
                                                 {"key_file", "KEY_FILE"},
                                                 {"SEEDS", "JOIN"},
                                                 {"SEED", "JOIN"},

@@ -72,7 +72,9 @@ std::string likely_variable(std::string name, const std::vector<std::string>& kn
   for (char& c : name)
     c = static_cast<char>(std::toupper(static_cast<unsigned char>(c)));
   if (name.starts_with("SEED")) return "JOIN";
+  if (name.find("KEY") != name.npos) return "KEY_FILE";
   if (name == "PORT") return "BIND";
+  if (name == "CONTROL_PORT") return "CONTROL";
   std::string likely;
   for (const std::string& each : known) {
     const std::size_t distance = edit_distance(name, each);
