@@ -47,7 +47,7 @@ struct small_cache {
   }
 
   const std::string value = std::string(50, 'v');
-  const detail::record row = detail::record::of(value, 1, 1h, {});
+  detail::record row = detail::record::of(value, 1, 1h, {});
   cache_store::clock::time_point now{1h};
   cache_store store{SIZE_MAX, 0};
 };
@@ -86,6 +86,22 @@ TEST_CASE("a loop over small values that fit displaces unused larger ones") {
   for (int pass = 0; pass < 10; ++pass)
     cache.get('n', count);
   CHECK(cache.get('n', count) == 0);
+}
+
+TEST_CASE("a loop over small and then large values that fit displaces unused ones") {
+  small_cache cache;
+  cache.store.set_limit(4 << 20);
+  const auto get = [&cache](char group, int count, std::size_t size) {
+    const std::string value(size, 'v');
+    cache.row = detail::record::of(value, 1, 1h, {});
+    return cache.get(group, count);
+  };
+  get('u', 400, 10'000);
+  get('u', 400, 10'000);
+  const auto pass = [&] { return get('s', 3600, 200) + get('l', 240, 5000); };
+  for (int warmup = 0; warmup < 10; ++warmup)
+    pass();
+  CHECK(pass() == 0);
 }
 
 TEST_CASE(

@@ -83,9 +83,10 @@ bool eviction_policy::promote(item& read, base::time_point now) {
 // The main queue has no influence here. Otherwise a few large entries in it would make the ghosts
 // so short-lived that many small entries could never displace them.
 void eviction_policy::add_ghost(const item& evicted, std::size_t max_bytes) try {
-  // Resizing forgets all ghosts. That happens only when the entries' average size changes a lot.
+  // Resizing forgets all ghosts, so the table never shrinks. Otherwise a loop over small and large
+  // values would resize it in every pass.
   const std::size_t slots = max_bytes / (small_bytes_ / small_.size()) + 1;
-  if (ghost_slots_ <= slots / 2 || ghost_slots_ > 2 * slots) {
+  if (ghost_slots_ <= slots / 2) {
     ghosts_ = base::pages<ghost>(slots, base::page_allocation::on_demand);
     ghost_slots_ = slots;
   }

@@ -71,8 +71,8 @@ class eviction_policy {
   item_heap pinned_{&item::queue_position};
   std::size_t small_bytes_ = 0;
   base::time_point back_{};  ///< The latest result of next_time().
-  /// A hash table with about one slot for each item that would fit, if all were like those in the
-  /// small queue. A collision replaces the older ghost.
+  /// A hash table with about one slot for each item that would fit, if all were as small as those
+  /// in the small queue have ever been. A collision replaces the older ghost.
   base::pages<ghost> ghosts_;
   std::size_t ghost_slots_ = 0;
   std::uint32_t ghost_clock_ = 0;  ///< Advances as entries become ghosts, and wraps around.
