@@ -57,7 +57,7 @@ struct balancer_options {
   /// Applies when the busiest member has had a hot tenant for 24 intervals, and can neither move
   /// nor share it. If true, the member offloads all its small tenants instead. That protects them
   /// from the overload, but moves the member's whole share of the keys. Only one member does so at
-  /// a time.
+  /// a time, and none begins while the balancer measures that cold caches make moves expensive.
   bool may_shed = true;
 
   /// The time between rounds, 10 ms to 10 min. It should be several times the gossip propagation

@@ -104,16 +104,17 @@ void machine::plan(const ring_table& ring, std::span<const peer_report> reports)
   if (!own_.has_measured()) return;
   if (!cluster_.update_usual_load(reports, own_.average_load(), backoff_.rejecting_rounds() == 0))
     return;
-  // A peer is willing to take segments even if it has no room for more load. It is unwilling if it
-  // is paused, may be broken, or has no room for more claims. If all peers are unwilling, we do
-  // nothing about an overload, and don't evacuate either.
+  // Whether a peer is willing to take segments doesn't depend on its load. It is unwilling if it is
+  // paused, may be broken, or has reached the limit of claims. If all polled peers are unwilling,
+  // we do nothing about an overload, and neither begin nor end an evacuation.
   const auto is_willing = [](const peer_report& each) { return each.reply.accepts_offers; };
   if (is_paused() || std::ranges::none_of(reports, is_willing)) return;
 
   const bool has_enough_load = own_.low_load() >= options_.min_load;
   offers_.update_overload();
   move_cost_.decay_if_stale(offers_.is_overloaded());
-  // The evacuation comes first, so that we don't offer peers a segment that we no longer have.
+  // The evacuation comes first, so that we don't offer peers a segment that we no longer have. It
+  // moves many segments, so it begins only if moves cause no extra load through cold caches.
   evacuation_.update(ring, options_.may_shed && move_cost_.is_free() && offers_.is_stuck());
   if (has_enough_load) offers_.plan(ring, reports, is_warming_up_);
   if (offers_.has_plans()) move_cost_.note_offers();

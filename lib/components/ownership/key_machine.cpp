@@ -28,7 +28,7 @@ key_stage first_stage_in(lane_id id, key_stage current) {
   if (id == acquire_lane) return key_stage::acquiring;
   if (id == restart_lane) return key_stage::starting;
   if (id == stop_lane) return key_stage::stopping;
-  return current == key_stage::paused ? key_stage::releasing : key_stage::draining;
+  return current == key_stage::paused ? key_stage::releasing : key_stage::quiescing;
 }
 
 /// When to check again whether the running requests of a key have ended, since nothing notifies us
@@ -120,8 +120,8 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
     if (!tenure.is_lost() && ++counters_.acquired == 1) recent_error_ = {};
   } else if (ended == handler_kind::start && outcome) {
     key.start_backoff = {};
-    // The requests that have waited for this start are admitted, even if the shard is draining by
-    // now.
+    // The requests that have waited for this start are admitted even if the shard is draining by
+    // now, and its gate is closed.
     if (data.is_live && shard_at(key.shard).move.phase() != shard_phase::closing) admit_all(key);
   } else if (ended == handler_kind::release) {
     if (outcome) return release_succeeded(key, now);
@@ -443,10 +443,11 @@ void key_machine::advance_tenure(key_state& key, time_point now) {
   const bool is_deactivating = tenure.is_deactivated() && !tenure.has_release_failed();
   if (is_active && (is_deactivating || (is_draining && shard.move.is_gate_closed())))
     tenure.request_stop(out_.stops);
+  // In a draining shard the key stays open even after that, because the gate may open again.
   set_open(key, is_active && !is_deactivating &&
                     (is_draining || (shard.move.is_served() && !tenure.is_stop_requested())));
 
-  if (tenure.stage() != key_stage::draining) return;
+  if (tenure.stage() != key_stage::quiescing) return;
   if (tenure.data()->has_valid_guards() && tenure.data()->is_live &&
       now < tenure.since() + drain_time_limit(tenure.since()))
     return tenure.request_stop(out_.stops);
@@ -550,7 +551,7 @@ time_point key_machine::next_deadline_of(const key_state& key, time_point now) c
   return earliest_after(
       now,
       {retry.until, handler_deadline(tenure), tenure.release_retry_at(),
-       tenure.stage() == key_stage::draining ? next_drain_poll(tenure.since(), now) : base::never,
+       tenure.stage() == key_stage::quiescing ? next_drain_poll(tenure.since(), now) : base::never,
        may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
 }
 
@@ -773,6 +774,7 @@ std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) 
   });
   keys.erase(shown, keys.end());
 
+  // Users see the stage `quiescing` as "draining".
   constexpr std::array stage_names{"acquiring", "starting",  "active", "draining",
                                    "stopping",  "releasing", "paused"};
   std::vector<held_key> listed;

@@ -1,9 +1,9 @@
 // One tenure: a period of holding a key, from the start of `acquire` to the end of the last
 // handler. It goes through these stages. A star marks the stages in which a handler runs.
 //
-//     acquiring* --> starting* --> active --> draining --> stopping* --> releasing* --> (ended)
-//                        ^                                     | may stay      | fails
-//                        +------------- paused <---------------+---------------+
+//     acquiring* --> starting* --> active --> quiescing --> stopping* --> releasing* --> (ended)
+//                        ^                                      | may stay      | fails
+//                        +------------- paused <----------------+---------------+
 //
 // A key also goes to `stopping` if `start` fails, if the lease expires, and if the key is lost. A
 // paused key goes directly to `releasing` when it has to be released, and ends if it is lost.
@@ -22,9 +22,9 @@ namespace lifering::ownership_detail {
 
 enum class handler_kind : std::uint8_t { acquire, release, start, stop };
 
-/// A `draining` key takes no new requests, and waits for the running ones. A `paused` key has its
+/// A `quiescing` key takes no new requests, and waits for the running ones. A `paused` key has its
 /// state in memory, but the application's background job for it is stopped.
-enum class key_stage { acquiring, starting, active, draining, stopping, releasing, paused };
+enum class key_stage { acquiring, starting, active, quiescing, stopping, releasing, paused };
 
 /// The pauses between the calls of a handler that keeps failing.
 struct handler_backoff {

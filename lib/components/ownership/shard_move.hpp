@@ -8,6 +8,7 @@
 // A new request for a key of the shard proceeds only while the shard's *gate* is open. Otherwise it
 // waits until the gate opens, until it can be forwarded to the next holder, or until it times out.
 // The gate is open in the phases `open` and `deferred`, and closed in `not_held` and `closing`.
+// Requests that have waited for their key to start also pass the closed gate of a draining shard.
 //
 // In the phase `draining` the gate alternates. Closing it for the whole time could deadlock: a
 // running request in shard A may wait for a new request to shard B, and one in B for a new request
@@ -30,7 +31,7 @@ enum class shard_phase : std::uint8_t {
   open,
   draining,  ///< The shard has to move, and waits for its running requests to end.
   closing,   ///< Its keys are being released.
-  /// Its move has failed, because one key can't be released. We serve it until that succeeds.
+  /// One key can't be released. Until that succeeds, the shard is both served and still moving.
   deferred,
 };
 

@@ -1,17 +1,19 @@
-// Admission is the one place that decides whether a sender is trusted, and which processes become
-// members. SWIM trusts every update. We don't, because one misconfigured or invented member would
-// get a share of the keys. So every packet is classified here first (classified_sender.hpp), and
-// every record is screened here on its way to the member table. A record that needs a ping first
-// goes to candidates.hpp. lib/protocols.md has the decisions as tables. They follow these rules:
+// Admission decides how far a sender is trusted, and which processes become members. SWIM trusts
+// every update. We don't, because one misconfigured or invented member would get a share of the
+// keys. Each packet gets a trust level here (classified_sender.hpp), which protocol.cpp enforces.
+// Each record of a present member is screened here, and goes to candidates.hpp if it needs a ping.
+// Reports that a known member is suspect, has failed or has left are not screened, even from an
+// unknown sender: only encryption keeps an attacker from sending them. lib/protocols.md has the
+// decisions as tables. They follow these rules:
 //
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
 //   2. A process becomes a member only after it has responded at its address, by UDP or TCP. It
 //      must have responded to us or to a sender that has the right to vouch for it. The same
 //      holds for a failed member that returns. An attacker can write a member's name into a packet,
-//      so a sender vouches only from its own address. A sender that we don't know never vouches,
-//      even with the encryption key: a member that it names could leave without ever learning of
-//      us.
+//      so a sender vouches only from its own address. An unknown sender vouches only in a view
+//      that we have fetched, even if it has the encryption key: a member that it names could leave
+//      without ever learning of us.
 //   3. Only a higher generation replaces a process. We let a new process at another address raise
 //      its generation above an alive member's only after our own probe of that member has failed
 //      without even connecting, and no packet of it has arrived meanwhile.
@@ -135,10 +137,10 @@ class admission {
   bool accept_or_ping(const record_ptr& incoming, const classified_sender& sent_by);
   /// Returns true if the record could be that of a real member. Otherwise counts it as dropped.
   bool validate(const record& incoming, origin via);
-  /// Whether we doubt a packet's news even if its sender may vouch. That applies to unencrypted
-  /// datagrams while the member list is stable. It does not apply while members are joining, since
-  /// the additional pings would slow the joins down.
-  bool is_in_doubt(const classified_sender& sent_by) const noexcept;
+  /// Whether this is an unencrypted datagram, and the member list has been stable for a while. We
+  /// then verify its new members even if its sender may vouch. While members are joining we don't,
+  /// since the additional pings would slow the joins down.
+  bool is_forgeable_while_quiet(const classified_sender& sent_by) const noexcept;
   /// Whether this could be a long-dead member that the sender still lists, and that we have erased.
   bool may_be_erased(const record& incoming) const noexcept;
   /// Handles the entry in which the peer on a stream describes itself as a new member.

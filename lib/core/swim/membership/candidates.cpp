@@ -39,7 +39,7 @@ bool candidate_list::add(const record_ptr& incoming, const report& heard) {
     needs_ping = incoming->address != known->record->address;
     known->record = incoming;
   }
-  if (!heard.is_in_doubt) {
+  if (!heard.is_forgeable_while_quiet) {
     known->pings_allowed = std::max(known->pings_allowed, max_tries);
   } else if (std::exchange(known->last_reported, shared_.now()) != shared_.now() &&
              !known->stream) {

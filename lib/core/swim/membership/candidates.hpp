@@ -74,10 +74,10 @@ class candidate_list {
 
   /// How we have learned of a candidate.
   struct report {
-    bool is_third_party = false;  ///< The candidate has not sent the report itself.
-    record_ptr reported_by{};     ///< That third party, if it is a member.
-    bool is_in_doubt = false;     ///< The report may be forged, so it earns only a few pings.
-    bool has_responded = false;   ///< The candidate has responded at its address already.
+    bool is_third_party = false;            ///< The candidate has not sent the report itself.
+    record_ptr reported_by{};               ///< That third party, if it is a member.
+    bool is_forgeable_while_quiet = false;  ///< Such a report earns only a few pings.
+    bool has_responded = false;             ///< The candidate has responded at its address already.
   };
 
   /// Starts to verify a process, or updates its entry. Returns whether the report itself has
