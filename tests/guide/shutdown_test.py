@@ -83,15 +83,20 @@ def start_example(cleanup, bin_directory, example, database):
     return start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)
 
 
+def terminate_when_handled(process):
+    """Waits until the process has called run(). A component can start the member earlier, and SIGTERM then ends the process."""
+    status, deadline = pathlib.Path(f"/proc/{process.pid}/status"), time.monotonic() + PATIENCE
+    while not int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & 1 << signal.SIGTERM - 1:
+        assert time.monotonic() < deadline, f"{process.args[0]} has no handler for SIGTERM"
+    process.terminate()
+
+
 def check_signal_during_start(bin_directory, example, database):
     """Sends SIGTERM as soon as the example has a handler for it. This is a race, so there are several attempts."""
     for _ in range(20):
         with contextlib.ExitStack() as cleanup:
             process = start_example(cleanup, bin_directory, example, database)
-            status, deadline = pathlib.Path(f"/proc/{process.pid}/status"), time.monotonic() + PATIENCE
-            while not int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & 1 << signal.SIGTERM - 1:
-                assert time.monotonic() < deadline, f"{example.program} has no handler for SIGTERM"
-            process.terminate()
+            terminate_when_handled(process)
             assert process.wait(PATIENCE) == 0, f"{example.program} failed after SIGTERM during its start"
 
 
@@ -104,7 +109,7 @@ def check_signal_during_name_conflict(bin_directory, example, database):
         wait_until(lambda: ": serving." in pathlib.Path(log.name).read_text(), "the peer is serving")
         process = start_example(cleanup, bin_directory, example, database)
         wait_until(lambda: "is in use" in pathlib.Path(log.name).read_text(), "the peer has rejected the example")
-        process.terminate()
+        terminate_when_handled(process)
         assert process.wait(PATIENCE) == 0, f"{example.program} failed after SIGTERM while it waited for its name"
 
 
