@@ -1034,7 +1034,7 @@ def readiness():
 
     with Members("--bootstrap-expect", "2", count=0) as members:
         members.start(0, "--control", f"{HOST}:11330", wait=False)
-        eventually(lambda: 'waiting for \\"clients\\"' in fetch("/ready"))
+        eventually(lambda: "fewer members are present than bootstrap_expect" in fetch("/ready"))
         members.start(1)
         eventually(lambda: '"ready":true' in fetch("/ready"))
         with socket.create_connection(client_address(0), PATIENCE):
