@@ -16,8 +16,8 @@
 //
 //   - The keys of one segment move together, also in the cache and in lifering::ownership.
 //   - A pinned key never moves.
-//   - If peers have spare capacity, a shared tenant is spread across zones, and any other tenant
-//     stays in its zone.
+//   - If peers have spare capacity, a shared tenant is spread across zones. Any other tenant
+//     moves within its zone if a peer there has room.
 //   - During a move, both members get requests for about a second, even with a `max_width` of 1.
 //   - Only the cluster ring is balanced, and not a service ring that lacks some of the members.
 //

@@ -59,7 +59,6 @@ std::optional<question> machine::begin_round(const ring_table& ring,
 
 void machine::learn_from_arrivals(const arrival_report& report) {
   const double fair_load = cluster_.fair_load();
-  if (report.load_stayed_high) move_cost_.reset();
   if (report.arrived > 0) move_cost_.add_measurement(report.measured / report.arrived);
   backoff_.end_round(report.arrived / fair_load, report.missing / fair_load);
 
@@ -104,11 +103,7 @@ void machine::plan(const ring_table& ring, std::span<const peer_report> reports)
   if (!own_.has_measured()) return;
   if (!cluster_.update_usual_load(reports, own_.average_load(), backoff_.rejecting_rounds() == 0))
     return;
-  // Whether a peer is willing to take segments doesn't depend on its load. It is unwilling if it is
-  // paused, may be broken, or has reached the limit of claims. If all polled peers are unwilling,
-  // we do nothing about an overload, and neither begin nor end an evacuation.
-  const auto is_willing = [](const peer_report& each) { return each.reply.accepts_offers; };
-  if (is_paused() || std::ranges::none_of(reports, is_willing)) return;
+  if (is_paused()) return;
 
   const bool has_enough_load = own_.low_load() >= options_.min_load;
   offers_.update_overload();

@@ -26,9 +26,6 @@ class move_cost_estimator {
   void note_offers() { test_rounds_ += is_testing() ? 1U : 0U; }
   /// Segments that have just moved to us have brought `factor` times their stated load.
   void add_measurement(double factor);
-  /// A new segment's load has stayed high for longer than we allow for cold caches. Its traffic may
-  /// really have grown, so we no longer assume any extra load.
-  void reset() { latest_ = {latest_.generation + 1, 1}; }
   /// Call this once per round. It lowers the estimate if that is old and we have long been
   /// overloaded. The estimate may be too high, because a segment had a burst of requests just after
   /// its move. A high estimate can prevent all moves, and without moves it is never measured again.

@@ -180,6 +180,7 @@ arrival_report own_segments::check_arrivals(const ring_table& ring,
   const double missing_below = proven_relative_load() < 0.5 ? 0.4 : 0.15;
   const auto max_low_rounds = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
   arrival_report report;
+  bool has_stayed_high = false;
   for (auto next = tracked_.begin(); next != tracked_.end();) {
     const auto at = next++;
     tracked_segment& tracked = at->second;
@@ -206,12 +207,12 @@ arrival_report own_segments::check_arrivals(const ring_table& ring,
     }
     const bool is_costly = load > costly_factor * max_share;
     if (is_costly && ++tracked.arrival->costly_rounds <= cache_wait_rounds_) continue;
-    if (is_costly) report.load_stayed_high = true;
+    if (is_costly) has_stayed_high = true;
     tracked.arrival.reset();
   }
   // If a load has stayed high, the caches may warm slowly, so we wait twice as long the next time.
   // Evidence: the test "the load settles even if caches take almost seven minutes to warm".
-  if (report.load_stayed_high)
+  if (has_stayed_high)
     cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * min_cache_wait_rounds);
   report.has_cold_cache = std::ranges::any_of(tracked_, [](const auto& each) {
     return each.second.arrival && each.second.arrival->costly_rounds > 0;

@@ -86,8 +86,7 @@ struct arrival_report {
   double arrived = 0;   ///< The stated load of the segments whose requests have begun to come.
   double measured = 0;  ///< The load that we have measured for them.
   double missing = 0;   ///< The stated load of the segments that we have stopped waiting for.
-  bool has_cold_cache = false;    ///< A segment has far more load than was stated.
-  bool load_stayed_high = false;  ///< That has lasted for longer than we allow for cold caches.
+  bool has_cold_cache = false;  ///< A segment has far more load than was stated.
 };
 
 class own_segments {

@@ -56,6 +56,55 @@ struct measured_member {
   machine balancer{"a", {.max_width = 2}, base::rng(1)};
 };
 
+TEST_CASE("a move prefers a peer in its own zone to a less busy one", "[balancer]") {
+  const auto [zone, expected] =
+      GENERATE(table<std::string, std::string>({{"east", "b"}, {"north", "c"}}));
+  hash_ring ring(placement_options::slots(10));
+  ring.assign(
+      {{.name = "a", .zone = zone}, {.name = "b", .zone = "east"}, {.name = "c", .zone = "west"}});
+  std::vector<segment_load> loads;
+  for (std::uint32_t segment = 0; loads.size() < 20; ++segment)
+    if (ring.view().owner_at(segment << 22)->name == "a") loads.push_back({segment, 80});
+  const auto reply = [](double load) {
+    return encode(reply_message{
+        .load = load, .is_representative = true, .accepts_offers = true, .cost = {1, 1}});
+  };
+
+  machine balancer("a", {}, base::rng(1));
+  std::optional<question> offer;
+  for (int round = 0; round < 10 && !offer; ++round) {
+    balancer.begin_round(ring.view(), loads);
+    offer = balancer.resume(ring.view(), {{{"b", reply(800)}, {"c", reply(600)}}, {}, {}});
+  }
+  REQUIRE(offer);
+  CHECK(offer->to == std::vector{expected});
+}
+
+TEST_CASE("an evacuation ends when the load has fallen, even if no peer accepts offers",
+          "[balancer]") {
+  hash_ring ring(placement_options::slots(10));
+  ring.assign({{"a"}, {"b"}, {"c"}});
+  std::vector<segment_load> loads;
+  for (std::uint32_t segment = 0; segment < 1024; ++segment) {
+    if (ring.view().owner_at(segment << 22)->name == "b")
+      loads.push_back({segment, loads.empty() ? 3000.0 : 2.0});
+  }
+  machine balancer("b", {}, base::rng(1));
+  const auto run_rounds = [&](bool accepts_offers) {
+    const std::string peer = encode(reply_message{
+        .load = 1000, .is_representative = true, .accepts_offers = accepts_offers, .cost = {1, 1}});
+    for (int round = 0; round < 25; ++round) {
+      balancer.begin_round(ring.view(), loads);
+      balancer.resume(ring.view(), {{{"a", peer}, {"c", peer}}, {}, {}});
+    }
+  };
+  run_rounds(true);
+  REQUIRE(balancer.claims().claims_only);
+  loads = {{loads.front().segment, 1.0}};
+  run_rounds(false);
+  CHECK_FALSE(balancer.claims().claims_only);
+}
+
 // Members of different versions read each other's messages, so these recordings are never changed.
 TEST_CASE("recorded balancer messages still decode, even with extra fields from a later version",
           "[balancer]") {
