@@ -1,5 +1,5 @@
 // Routes requests by the header X-Tenant, and responds with the name of the member that serves
-// them. A balancer moves hot tenants, and an operator can pin them. guide/placements.md explains it.
+// them. A balancer moves hot tenants, and an operator can pin them. See guide/placements.md.
 #include <httplib.h>
 
 #include <chrono>
