@@ -79,6 +79,8 @@ void fork_and_terminate_child() {
   const pid_t child = ::fork();
   if (child == 0) {
     std::raise(SIGTERM);
+    // In a forked child, ThreadSanitizer delays the handler until the next atomic operation.
+    std::atomic<int>().fetch_add(1);
     std::_Exit(0);
   }
   int status = 0;
@@ -112,6 +114,9 @@ class application {
         sleep_for(10ms);
       }
       act_when_ready(cluster);
+      // ThreadSanitizer would report a finished thread as leaked if a signal ends the process.
+      while (!stop.stop_requested())
+        sleep_for(10ms);
     });
   }
 
