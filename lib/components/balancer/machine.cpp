@@ -59,7 +59,7 @@ std::optional<question> machine::begin_round(const ring_table& ring,
 
 void machine::learn_from_arrivals(const arrival_report& report) {
   const double fair_load = cluster_.fair_load();
-  if (report.arrived > 0) move_cost_.add_measurement(report.measured / report.arrived);
+  if (report.arrived > 0) move_cost_.note_arrival(report.arrived, report.measured, fair_load);
   backoff_.end_round(report.arrived / fair_load, report.missing / fair_load);
 
   uneventful_rounds_ =

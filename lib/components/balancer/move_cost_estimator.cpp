@@ -10,6 +10,13 @@ constexpr unsigned rounds_until_cost_is_stale = 96;
 
 }  // namespace
 
+void move_cost_estimator::note_arrival(double expected, double measured, double fair_load) {
+  // An excess below 3 % of our fair load may be chance, so it counts as none.
+  // Evidence: the benchmark's fault case rollout, with 40 members.
+  const bool is_significant = measured - expected > 0.03 * fair_load;
+  add_measurement(is_significant ? measured / expected : 1);
+}
+
 // A higher measurement is adopted immediately, and a lower one is averaged with the old estimate. A
 // result below 2.5 becomes 1 (no rise), since chance or a slower machine could explain it.
 void move_cost_estimator::add_measurement(double factor) {

@@ -24,8 +24,8 @@ class move_cost_estimator {
   void learn(const move_cost& reported) { latest_ = std::max(latest_, reported); }
   /// Call this for each round in which we have planned offers.
   void note_offers() { test_rounds_ += is_testing() ? 1U : 0U; }
-  /// Segments that have just moved to us have brought `factor` times their stated load.
-  void add_measurement(double factor);
+  /// Segments with the stated load `expected` have moved to us, and brought the load `measured`.
+  void note_arrival(double expected, double measured, double fair_load);
   /// Call this once per round. It lowers the estimate if that is old and we have long been
   /// overloaded. The estimate may be too high, because a segment had a burst of requests just after
   /// its move. A high estimate can prevent all moves, and without moves it is never measured again.
@@ -37,6 +37,8 @@ class move_cost_estimator {
   /// If no member has a measurement after this many rounds of test moves, we assume that moves
   /// cause no extra load.
   static constexpr unsigned max_test_rounds = 4;
+
+  void add_measurement(double factor);
 
   move_cost latest_;
   unsigned test_rounds_ = 0;
