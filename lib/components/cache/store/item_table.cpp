@@ -153,6 +153,7 @@ const item* item_table::scan(shard_id shard, scan_cursor& cursor) {
 }
 
 void item_table::rebuild(shard_index& index, int bucket_bits, bool uses_secret_hash) {
+  // NOLINTNEXTLINE(bugprone-sizeof-expression): each bucket is a pointer.
   void* const storage = bucket_pool_.allocate(sizeof(item*) << bucket_bits);
   if (storage == nullptr) return;
   const shard_index old =

@@ -44,7 +44,7 @@ slot_stack::slot_stack(std::size_t slot_size) noexcept : slot_size_(slot_size) {
 
 void* slot_stack::push() noexcept try {
   if (const std::size_t block = block_of(size_); block == blocks_.size()) {
-    // This trial mapping is never touched, and is released immediately.
+    // NOLINTNEXTLINE(bugprone-unused-raii): this trial mapping is released immediately.
     base::pages<char>{bytes_of(block) + headroom, base::page_allocation::on_demand};
     blocks_.emplace_back(bytes_of(block), base::page_allocation::on_demand);
     // With transparent huge pages, every stack could hold 2 MiB more than it uses.
