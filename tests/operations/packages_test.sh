@@ -45,6 +45,7 @@ build/components
 # The tutorial's project, with the one line changed that examples/guide/deploying.md names.
 install curl libcpp-httplib-dev iproute2 python3
 cp -r /lifering/examples/services/greeter /greeter && cd /greeter
+ln -s /lifering lifering # The project includes a header of the examples.
 sed -i 's/^add_subdirectory(lifering.*/find_package(lifering REQUIRED)/' CMakeLists.txt
 cmake -B build
 cmake --build build
