@@ -36,7 +36,8 @@ bool is_of_other_program(std::string_view name) {
       // The command-line client, which also sets the last two for the commands that it runs.
       "JSON", "AT", "RING", "TIMEOUT", "ALL", "FORCE", "OFF", "WAIT", "MEMBER", "MEMBER_HOST",
       // Scripts and tests that start members.
-      "BIN", "VERSION", "LONG_TESTS", "FLOOD_SECONDS", "TRACES", "MUTANT", "MUTANTS_REACHED"};
+      "BIN", "VERSION", "DEPS", "BASE", "LONG_TESTS", "FLOOD_SECONDS", "TRACES", "MUTANT",
+      "MUTANTS_REACHED"};
   if (std::ranges::count(names, name) > 0) return true;
   // HAProxy's settings may end with the name of a backend, as in LIFERING_RING_tenants.
   const bool has_backend = std::ranges::any_of(name, [](char c) { return c >= 'a' && c <= 'z'; });
