@@ -18,10 +18,6 @@ request<result<>> join_request(cluster_driver& driver, std::vector<std::string> 
   return make_request(driver, &cluster_driver::join, std::move(seeds), clamp_timeout(timeout));
 }
 
-request<result<>> leave_request(cluster_driver& driver, milliseconds timeout) {
-  return make_request(driver, &cluster_driver::leave, clamp_timeout(timeout));
-}
-
 request<result<>> update_request(cluster_driver& driver, member_update change) {
   if (!check_running(driver)) return completed_request(driver, {errc::stopped});
   auto changed = swim::fields_of(*driver.state().self);

@@ -98,6 +98,11 @@ request<result<Value>> completed_request(const cluster_driver& driver, outcome e
           }};
 }
 
+/// Prepares a graceful leave, for cluster::leave() and cluster::run().
+inline request<result<>> leave_request(cluster_driver& driver, milliseconds timeout) {
+  return make_request(driver, &cluster_driver::leave, clamp_timeout(timeout));
+}
+
 /// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
 /// confirm: that they have the same rings as we do (for cluster::await_agreement()), or that they
 /// know this member's latest change (for extension::confirmed()).

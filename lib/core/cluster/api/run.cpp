@@ -46,8 +46,7 @@ result<> serve_until_end(cluster& member, const run_options& options,
   }
   // A member that has ended before we attached would never cancel the wait.
   if (signals && !driver.has_ended() && signals->wait())
-    make_request(driver, &cluster_driver::leave, clamp_timeout(options.leave_timeout))
-        .begin(nullptr);
+    leave_request(driver, options.leave_timeout).begin(nullptr);
   result<> outcome = driver.wait_for_end();
   driver.components().for_each([](component& each) { each.finish_requests(); });
   return outcome;

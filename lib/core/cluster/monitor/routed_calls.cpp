@@ -1,4 +1,5 @@
 #include "cluster/monitor/routed_calls.hpp"
+
 #include <lifering/detail/diagnostics.hpp>
 
 #include "base/text.hpp"
