@@ -7,7 +7,7 @@
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
-#include "cluster/flapping_cluster.hpp"
+#include "cluster/lifecycle/flapping_cluster.hpp"
 #include "control/event_history.hpp"
 #include "control/health_query.hpp"
 #include "control/health_response.hpp"

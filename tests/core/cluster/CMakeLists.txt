@@ -18,10 +18,13 @@ lifering_test(cluster_unit
   LABELS unit long)
 
 lifering_test(cluster_facade
-  SOURCES callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
-    handoff_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp
-    addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
-    extension_test.cpp lifecycle_test.cpp readiness_test.cpp routing_test.cpp run_test.cpp upgrade_test.cpp
+  SOURCES
+    callback_test.cpp cluster_test.cpp error_message_test.cpp extension_test.cpp first_use_test.cpp fork_test.cpp
+    message_test.cpp query_test.cpp routing_test.cpp thread_test.cpp
+    lifecycle/connectivity_test.cpp lifecycle/handoff_test.cpp lifecycle/lifecycle_test.cpp
+    lifecycle/readiness_test.cpp lifecycle/role_test.cpp lifecycle/run_test.cpp
+    network/addresses_test.cpp network/faulty_network_test.cpp network/memory_network.cpp
+    network/replay_test.cpp network/transport_test.cpp network/upgrade_test.cpp
   LINKS lifering::testing lifering::lifering lifering_usage
   WAITS)
 
@@ -33,7 +36,7 @@ lifering_test(cluster_details
   WAITS)
 
 lifering_test(state_map
-  SOURCES state_map_test.cpp erase_on_owner_test.cpp
+  SOURCES state_map/state_map_test.cpp state_map/erase_on_owner_test.cpp
   LINKS lifering::testing lifering::lifering
   WAITS)
 

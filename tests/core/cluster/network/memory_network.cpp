@@ -1,4 +1,4 @@
-#include "cluster/memory_network.hpp"
+#include "cluster/network/memory_network.hpp"
 
 #include <utility>
 

@@ -4,7 +4,7 @@
 #include <lifering/cluster/keyring.hpp>
 #include <thread>
 
-#include "cluster/memory_member.hpp"
+#include "cluster/network/memory_member.hpp"
 #include "support/assertions/catch.hpp"
 
 using namespace lifering_test;

@@ -3,7 +3,7 @@
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
-#include "cluster/flapping_cluster.hpp"
+#include "cluster/lifecycle/flapping_cluster.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "cluster/facade_support.hpp"
-#include "cluster/memory_network.hpp"
+#include "cluster/network/memory_network.hpp"
 #include "support/assertions/catch.hpp"
 
 namespace lifering_test {
