@@ -65,7 +65,7 @@ class cache_store final : public memory_store {
   instant time() const { return instant_of(now()); }
   /// Returns the key's record, which is valid until the store is next changed.
   record find_record(shard_id shard, std::string_view key);
-  /// Returns false if the record is too large.
+  /// Returns false if the record could not be stored, as put() does.
   bool put_record(shard_id shard, std::string_view key, const record& next, instant expires,
                   const retention& kept = {.is_loaded = true});
 

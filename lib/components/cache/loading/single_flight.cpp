@@ -182,8 +182,8 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant requ
     if (seen.wants_refresh(requested_at)) refresh(key, fetch.batch);
     return end_attempt(fetch, requested_at, *std::move(outcome), !missed && !fetch.fallback);
   }
-  // A new version without a result means that the loaded value was too large for the owner's
-  // store, so we load it ourselves.
+  // A new version without a result means that the owner could not store the loaded value, so we
+  // load it ourselves.
   if (has_new_version) return fall_back(fetch);
   // If two loads of this key have failed on other members, we stop waiting and load it ourselves.
   // Otherwise, while the database is down, each member would have to wait until all the others have
