@@ -56,8 +56,7 @@ struct balancer_options {
 
   /// Applies when the busiest member has had a hot tenant for 24 intervals, and can neither move
   /// nor share it. If true, the member offloads all its small tenants instead. That protects them
-  /// from the overload, but moves the member's whole share of the keys. Only one member does so at
-  /// a time, and none begins while the balancer measures that cold caches make moves expensive.
+  /// from the overload, but moves the member's whole share of the keys.
   bool may_shed = true;
 
   /// The time between rounds, 10 ms to 10 min. It should be several times the gossip propagation
@@ -90,7 +89,7 @@ class LIFERING_API balancer {
 
   /// Counts a request that this member has served, or rejected for lack of capacity. `cost` is in
   /// any unit that all members use, such as requests or microseconds. Takes no lock and allocates
-  /// nothing. Beyond about 10,000 calls per `interval`, it counts a random sample.
+  /// nothing.
   void count(std::string_view key, std::uint32_t cost = 1) noexcept;
 
   /// Between pause() and resume(), this member neither offers nor accepts tenants, but keeps

@@ -31,8 +31,7 @@
 namespace lifering {
 
 /// The parameter type for callbacks. Pass any callable that accepts a `Result`, even a move-only
-/// one. It is allocated on the heap only if the call completes later. This class only refers to
-/// your argument, so don't store it.
+/// one. This class only refers to your argument, so don't store it.
 template <class Result>
 class callback {
  public:

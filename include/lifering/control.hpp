@@ -65,11 +65,12 @@ class LIFERING_API handler {
   /// Construct it before the member starts, or /events misses the first events. The cluster must
   /// outlive it.
   explicit handler(cluster& member);
+  /// Waits for the requests from peers that are in progress.
   ~handler();
 
   /// Handles one request and reports any error in the response. Thread-safe. GET /ready and
   /// GET /metrics never block, unless the query has the parameter `wait`. Other routes can block,
-  /// so don't handle them on an event loop's thread. The destructor waits for requests from peers.
+  /// so don't handle them on an event loop's thread.
   response operator()(const request& req) const;
 
  private:

@@ -4,8 +4,8 @@
 //     are an unresponsive seed and an empty key.
 //   - Programming errors, such as an invalid option or a message sent before the member has
 //     started, are thrown as std::system_error. A function aborts instead only where its
-//     documentation says so. cluster::start() and options_from_environment() also throw for an
-//     address or a file that they can't use.
+//     documentation says so. cluster::start(), the constructors of components and
+//     options_from_environment() also throw for an address or a file that they can't use.
 //
 // Either way you get a code to compare with `errc`, and a message that includes the invalid value.
 //
@@ -82,7 +82,7 @@ enum class errc {
   unreachable,        ///< The connection was refused, or there is no route to the host.
   not_a_member,       ///< The process at that address uses a different protocol.
 
-  // A seed rejected the join. The member stays alone and keeps trying.
+  // A seed rejected the join.
   wrong_cluster,     ///< The seed belongs to another cluster.
   wrong_version,     ///< The seed uses an incompatible protocol version.
   wrong_placement,   ///< The seed has different `options::placement`.
@@ -155,8 +155,7 @@ class [[nodiscard]] failure {
   /// Fails with a standard code, such as std::errc::invalid_argument.
   explicit failure(std::errc error, std::string message = {})
       : failure(std::make_error_code(error), std::move(message)) {}
-  /// Passes on the error and the message of a result that has failed. A success counts as a code of
-  /// zero.
+  /// Passes on the error and the message of a result that has failed.
   template <class Value>
   explicit failure(const result<Value>& failed) : failure(failed.error(), failed.message()) {}
 

@@ -80,7 +80,7 @@ class LIFERING_API table_view {
   std::atomic<const void*>* hazard_;  ///< The hazard pointer that keeps `*table_` from being freed.
 };
 
-/// The settings of a ring_client. Only `members` is required.
+/// The settings of a ring_client. Set `members`. A client on another host also requires `token`.
 struct LIFERING_API ring_client_options {
   /// The `options::control` addresses of some members: `IP:PORT`, `HOST:PORT`, `srv:NAME`, or a
   /// Unix socket's path, which contains a `/`. They are tried in order, so shuffle them to spread

@@ -998,7 +998,7 @@ TEST_CASE("the owner never mistakes a canceled upload for a complete one") {
 
 // The health service and the shutdown.
 
-TEST_CASE("serve() reports readiness, and completes the running calls after the leave") {
+TEST_CASE("run() reports readiness, and completes the running calls after the leave") {
   three_members all({.router = {.shutdown_timeout = patience}});
   const std::string key = all.key_of({"b"});
   // The health service's request is empty, and the only field of its response is 1 for SERVING.

@@ -19,7 +19,7 @@ namespace lifering {
 enum class message_kind : std::uint8_t {
   direct,     ///< send(): one datagram to one member. It may be lost, or arrive twice.
   reliable,   ///< send_reliably(): the sender learns whether it arrived.
-  broadcast,  ///< broadcast(): gossiped to all members. It arrives once.
+  broadcast,  ///< broadcast(): gossiped to all peers. It arrives at most once.
 };
 
 /// Bytes that another member has sent. Messages are delivered one at a time, never during an event.

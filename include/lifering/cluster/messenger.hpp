@@ -55,7 +55,8 @@ class LIFERING_API messenger {
                              callback<result<>> done) const;
 
   /// Sends a query to members, and waits for all responses or the timeout. An unresponsive member
-  /// is not an error. Called from a listener, it gets no reply from this member.
+  /// is not an error. In a listener, use the callback form, because this member can't reply until
+  /// the listener returns.
   ///
   /// It contacts about 2500 members per second, and is designed for ten queries per second in the
   /// whole cluster.
