@@ -70,6 +70,27 @@ TEST_CASE("if the port is in use, run() logs that and returns 2", "[run]") {
   CHECK(log.contains(options.bind));
 }
 
+TEST_CASE("if a seed rejects the member, run() returns 2, and logs neither a retry nor a handoff",
+          "[run]") {
+  cluster seed(member_options("seed"));
+  seed.start().serve();
+  log_recorder log;
+  auto options = logged_to(log);
+  options.level = lifering::log_level::info;
+  options.seeds = seeds_of(seed);
+  if (GENERATE(true, false)) {
+    options.cluster = "misspelled";
+  } else {
+    options.placement.segment_bits += 1;
+  }
+  cluster member(options);
+  CHECK(member.run() == 2);
+  CAPTURE(log.lines());
+  CHECK(log.contains("Could not join"));
+  for (const char* untrue : {"etrying", "before bootstrapping", "gracefully"})
+    CHECK_FALSE(log.contains(untrue));
+}
+
 TEST_CASE("a second call of run() throws, and doesn't disturb the first", "[run]") {
   cluster member(member_options("a"));
   background_run run(member);

@@ -95,16 +95,17 @@ TEST_CASE("a flood of rejected joins is logged as one line with the cause", "[st
                                 "Rejected a join request from \"b\" at 10.0.0.2:7000: the cause."});
 }
 
-TEST_CASE("the log line for a failed join states whether the member will retry", "[status_log]") {
+TEST_CASE("the log line for a failed join promises a retry only if no seed responds",
+          "[status_log]") {
   using lifering::errc;
   logged_status test;
   test.status.connectivity(connectivity::alone, false, test.self, {}, test.start);
-  for (const errc code : {errc::canceled, errc::busy, errc::wrong_key, errc::name_in_use})
+  for (const errc code : {errc::canceled, errc::busy, errc::no_seed_responded, errc::wrong_key})
     test.status.join_ended({code, "why"}, true, false);
   test.status.join_ended({}, false, false);
   CHECK(test.log.lines() ==
         std::vector<std::string>{
-            "Could not join: why. Retrying; this member owns no keys in the meantime.",
+            "No seed has responded yet (why). Retrying; this member owns no keys in the meantime.",
             "Could not join: why.", "No seeds are configured. Waiting for the expected members."});
 }
 
