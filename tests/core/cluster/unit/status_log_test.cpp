@@ -100,13 +100,15 @@ TEST_CASE("the log line for a failed join promises a retry only if no seed respo
   using lifering::errc;
   logged_status test;
   test.status.connectivity(connectivity::alone, false, test.self, {}, test.start);
-  for (const errc code : {errc::canceled, errc::busy, errc::no_seed_responded, errc::wrong_key})
+  for (const errc code :
+       {errc::canceled, errc::busy, errc::no_seed_responded, errc::wrong_key, errc::name_in_use})
     test.status.join_ended({code, "why"}, true, false);
   test.status.join_ended({}, false, false);
   CHECK(test.log.lines() ==
         std::vector<std::string>{
             "No seed has responded yet (why). Retrying; this member owns no keys in the meantime.",
-            "Could not join: why.", "No seeds are configured. Waiting for the expected members."});
+            "Could not join: why.", "Could not join: why.",
+            "No seeds are configured. Waiting for the expected members."});
 }
 
 TEST_CASE("the list of rejected senders keeps the last 32, without duplicates", "[status_log]") {
