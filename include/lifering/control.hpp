@@ -65,7 +65,6 @@ class LIFERING_API handler {
   /// Construct it before the member starts, or /events misses the first events. The cluster must
   /// outlive it.
   explicit handler(cluster& member);
-  /// Waits for the requests from peers that are in progress.
   ~handler();
 
   /// Handles one request and reports any error in the response. Thread-safe. GET /ready and

@@ -1,6 +1,6 @@
 // Experimental. Executes the calls of a gRPC service on the members that hold their keys
-// exclusively. Calls are forwarded as <lifering/grpc.hpp> describes, but up to four times. Link
-// lifering::ownership, lifering::grpc and gRPC.
+// exclusively. Calls are forwarded as <lifering/grpc.hpp> describes, but can take up to four hops.
+// Link lifering::ownership, lifering::grpc and gRPC.
 #pragma once
 
 #include <cstddef>

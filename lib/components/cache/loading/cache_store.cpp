@@ -135,9 +135,8 @@ void cache_store::store_outcome(shard_id shard, std::string_view key, record nex
     serve_stale_until(next, now + 2 * retry_pause);
   }
   const instant expires = std::max(next.has_result() ? next.stale_until : now, now + linger_time);
-  // If the record cannot be stored, we store only its new version number. The members
-  // that poll the record then see that the load has ended without a value, and load the key
-  // themselves.
+  // If the record cannot be stored, we store only its new version number. The members that poll the
+  // record then see that the load has ended without a value, and load the key themselves.
   if (!put_record(shard, key, next, expires))
     put_record(shard, key, {.version = outcome.version}, now + linger_time);
 }
