@@ -16,3 +16,8 @@ set_target_properties(lifering_test_headers PROPERTIES CXX_EXTENSIONS OFF)
 if(LIFERING_PRECOMPILE_HEADERS)
   target_precompile_headers(lifering_test_headers PRIVATE ${LIFERING_COMMON_HEADERS} <filesystem> <fstream> assertions/catch.hpp)
 endif()
+
+if(LIFERING_SANITIZE MATCHES thread)
+  target_sources(lifering_development INTERFACE
+    $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:${CMAKE_CURRENT_SOURCE_DIR}/processes/early_signals.cpp>)
+endif()
