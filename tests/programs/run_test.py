@@ -52,7 +52,8 @@ class Member:
         return int(re.search(field + r":\s*(\w+)", pathlib.Path(f"/proc/{self.process.pid}/status").read_text())[1], 16)
 
     def status(self):
-        return self.process.wait(PATIENCE)
+        eventually(lambda: self.process.poll() is not None, lambda: f"the member has not exited:\n{self.text()}")
+        return self.process.returncode
 
 
 class Case(unittest.TestCase):
