@@ -52,10 +52,11 @@ std::vector<std::string> seeds_of(const cluster& member) {
   return {monitor(member).local_address().to_string()};
 }
 
-/// A cache whose loads never end, and whose writes take a second.
+/// A cache whose loads never end, and whose writes take `write_time`.
 struct slow_cache {
-  std::mutex mutex;
-  std::vector<lifering::pending_load> loads;
+  std::chrono::milliseconds write_time = 1s;
+  std::mutex mutex{};
+  std::vector<lifering::pending_load> loads{};
   cluster member{member_options("a")};
   lifering::cache_node node{start_serving(member), {.request_timeout = patience}};
   lifering::cache values{node,
@@ -64,7 +65,7 @@ struct slow_cache {
                            const std::lock_guard lock(mutex);
                            loads.push_back(std::move(load));
                          }},
-                         {.near_time = 1s, .load_timeout = 2 * patience}};
+                         {.near_time = write_time, .load_timeout = 2 * patience}};
 };
 
 /// A seed that accepts connections and never responds.
@@ -86,6 +87,7 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
   auto joined =
       lifering::async_join(start_serving(second), seeds_of(start_serving(first)), asio::use_future);
   CHECK(joined.get());
+  CHECK(lifering::async_serve_when_joined(second, asio::use_future).get());
   CHECK(lifering::async_await_agreement(second, patience, asio::use_future).get());
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
@@ -182,18 +184,18 @@ TEST_CASE(
 }
 
 TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
-  auto options = member_options("a");
-  options.bootstrap_expect = 2;  // The calls below wait for a second member, which never comes.
-  options.seeds = {"127.0.0.1:1"};
-  cluster member(options);
+  cluster member(member_options("a"));
   member.start().serve();
+  const auto wait_for_peer = [&](auto&& done) {
+    return monitor(member).wait_for(2, 1h, std::move(done));
+  };
   const auto resource = std::make_shared<int>();
   {
     asio::io_context loop;
-    const auto handler = [resource](const lifering::result<>&) { std::abort(); };
-    lifering::async_serve_when_joined(member, asio::bind_executor(loop, handler));
-    lifering::async_serve_when_joined(member,
-                                      asio::bind_executor(asio::make_strand(loop), handler));
+    const auto handler = [resource](bool) { std::abort(); };
+    lifering::async_call<bool>(wait_for_peer, asio::bind_executor(loop, handler));
+    lifering::async_call<bool>(wait_for_peer,
+                               asio::bind_executor(asio::make_strand(loop), handler));
     loop.poll();
   }
   CHECK(resource.use_count() == 1);
@@ -291,7 +293,7 @@ TEST_CASE("any cancellation type cancels a read, but only terminal cancellation 
   using asio::cancellation_type;
   const auto type =
       GENERATE(cancellation_type::terminal, cancellation_type::partial, cancellation_type::total);
-  slow_cache cache;
+  slow_cache cache{.write_time = type == cancellation_type::terminal ? patience / 2 : 1s};
   asio::io_context loop;
   std::array<asio::cancellation_signal, 2> signals;
   std::array<std::error_code, 2> errors;

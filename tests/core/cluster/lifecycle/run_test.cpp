@@ -110,7 +110,8 @@ TEST_CASE("run() throws if a listener or a callback calls it", "[run]") {
     member.on_event([&](const lifering::end_event&) { call_run(); });
     member.start().leave(ignore_result);
   } else {
-    member.serve_when_joined([&](const lifering::result<>&) { call_run(); });
+    // A call that can end by itself might run its callback on this thread, which may call run().
+    monitor(member.start()).wait_for(2, 1h, [&](bool) { call_run(); }).cancel();
   }
   CHECK(error.get() == errc::would_deadlock);
   member.stop();  // Waits for the listener.

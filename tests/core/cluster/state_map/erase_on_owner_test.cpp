@@ -3,6 +3,7 @@
 #include <deque>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/diagnostics.hpp>
 #include <lifering/state_map.hpp>
 #include <lifering/testing.hpp>
@@ -166,7 +167,8 @@ TEST_CASE_METHOD(three_members, "an erasure waits for no listener, callback or d
   for (cluster* each : {&a, &b}) {
     messenger(*each).on_message(hang);
     REQUIRE(messenger(c).send_reliably(each->name(), "hang"));
-    each->update({}, hang);
+    // A call that can end by itself might run its callback on this thread.
+    lifering::monitor(*each).wait_for(4, 1h, hang).cancel();
   }
   REQUIRE(eventually([&] { return stuck == 4; }));
   CHECK(on_a.erase_on_owner(key));
