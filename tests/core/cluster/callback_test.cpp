@@ -49,12 +49,6 @@ void call_everything(cluster& member) {
   CHECK(member.leave());
 }
 
-/// Has `function` called on the thread of the member's callbacks. It cancels a call that can't
-/// complete, whose callback is therefore never invoked inline.
-void call_later(const cluster& member, std::function<void()> function) {
-  monitor(member).wait_for(1000, 1h, [function](bool) { function(); }).cancel();
-}
-
 /// Calls that complete immediately, each made from the callback of the one before.
 struct chain {
   void next() {

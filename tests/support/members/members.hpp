@@ -1,10 +1,13 @@
-// Starting members, checking that they serve, and waiting for their end.
+// Starting members, checking that they serve, running their callbacks, and waiting for their end.
 #pragma once
 
 #include <algorithm>
+#include <chrono>
 #include <cstddef>
+#include <functional>
 #include <future>
 #include <lifering/cluster.hpp>
+#include <lifering/cluster/monitor.hpp>
 
 namespace lifering_test {
 
@@ -16,6 +19,13 @@ inline lifering::cluster& start_serving(lifering::cluster& member) {
 
 /// A callback for operations whose outcome doesn't matter to the test.
 inline constexpr auto ignore_result = [](const lifering::result<>&) {};
+
+/// Has `function` called on the thread of the member's callbacks. It cancels a call that can't
+/// complete, whose callback is therefore never invoked inline.
+inline void call_later(const lifering::cluster& member, std::function<void()> function) {
+  const auto call = [function](bool) { function(); };
+  lifering::monitor(member).wait_for(1000, std::chrono::hours(1), call).cancel();
+}
 
 /// Blocks until the member has left or stopped, and returns its end_event.
 inline lifering::end_event wait_for_end(lifering::cluster& member) {

@@ -110,8 +110,7 @@ TEST_CASE("run() throws if a listener or a callback calls it", "[run]") {
     member.on_event([&](const lifering::end_event&) { call_run(); });
     member.start().leave(ignore_result);
   } else {
-    // A call that can end by itself might run its callback on this thread, which may call run().
-    monitor(member.start()).wait_for(2, 1h, [&](bool) { call_run(); }).cancel();
+    call_later(member.start(), call_run);
   }
   CHECK(error.get() == errc::would_deadlock);
   member.stop();  // Waits for the listener.

@@ -3,7 +3,6 @@
 #include <deque>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
-#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/diagnostics.hpp>
 #include <lifering/state_map.hpp>
 #include <lifering/testing.hpp>
@@ -14,6 +13,7 @@
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/thrown_by.hpp"
 #include "support/inspection/idle.hpp"
+#include "support/members/members.hpp"
 
 namespace erase_on_owner_test {
 namespace {
@@ -167,8 +167,7 @@ TEST_CASE_METHOD(three_members, "an erasure waits for no listener, callback or d
   for (cluster* each : {&a, &b}) {
     messenger(*each).on_message(hang);
     REQUIRE(messenger(c).send_reliably(each->name(), "hang"));
-    // A call that can end by itself might run its callback on this thread.
-    lifering::monitor(*each).wait_for(4, 1h, hang).cancel();
+    lifering_test::call_later(*each, [hang] { hang(nullptr); });
   }
   REQUIRE(eventually([&] { return stuck == 4; }));
   CHECK(on_a.erase_on_owner(key));
