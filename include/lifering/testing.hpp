@@ -41,7 +41,7 @@ class LIFERING_API network {
   /// Returns the options with this network as their `transport`. A member's name keeps its address
   /// when it is attached again. The address is `bind` if that is a specific address, and otherwise
   /// 10.0.0.1:7946, 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
-  /// The first member gets none if it may serve alone, so it owns all keys when serve() returns.
+  /// The first member gets none unless it needs a quorum, so it owns all keys after serve().
   lifering::options attach(lifering::options given);
 
   /// Partitions these members from all others by dropping their traffic. Call it again for further

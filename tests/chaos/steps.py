@@ -19,7 +19,7 @@ from world import ADDRESSES, NODE, Pod, send_request
 
 # What a rollout may change, by the guide and the headers. The first value of each is the default.
 SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
-            "warm_up_ms": [0, 5000], "serve_alone": [1, 0], "release_ms": [0, 50, 500]}
+            "warm_up_ms": [0, 5000], "release_ms": [0, 50, 500]}
 # Settings that are fixed for a whole run. A job is a key that is held without requests. Sidecars proxy gossip and cache TCP traffic.
 CIRCUMSTANCES = {"jobs": [100, 100, 300, 2000], "proxy": [0, 0, 1], "sidecars": [0, 0, 1]}
 

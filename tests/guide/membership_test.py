@@ -71,11 +71,10 @@ def check_start(processes):
     """Returns three running workers."""
     Worker(processes, 1, "LIFERING_KEY_FILE=").expect_exit(2)
 
-    # As its own only seed, this member would serve immediately without bootstrap_expect.
-    first = Worker(processes, 1, "LIFERING_JOIN=127.0.0.1")
-    first.expect("listening on")
+    first = Worker(processes, 1)
+    first.expect("these seeds don't respond: 127.0.0.2:7946")
     time.sleep(2)
-    assert not first.jobs(), "a member ran jobs before a majority was present"
+    assert not first.jobs(), "a member ran jobs although its other seed did not respond"
 
     second, third = Worker(processes, 2), Worker(processes, 3)
     for peer in second, third:

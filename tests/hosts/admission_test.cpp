@@ -77,8 +77,8 @@ TEST_CASE("a member whose seed is down reports that it is alone, and owns no key
   };
   const auto owns_key = [](agent& of) { return !of.run_command("owner key")["owner"].is_null(); };
   agents all;
-  all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));
-  all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}, {"--no-serve-alone"}));
+  all.push_back(start_unbound(net, 1, "cache", {net.address(0)}, {"--quorum", "1"}));
+  all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}));
   for (const auto& each : all) {
     check_logged(*each, {net.address(0)});
     CHECK(connectivity_of(*each) == "alone");

@@ -111,9 +111,11 @@ class Manifests(unittest.TestCase):
             pre_stop = int(container["lifecycle"]["preStop"]["exec"]["command"][1]) if "lifecycle" in container else 0
             self.assertGreater(spec["terminationGracePeriodSeconds"], pre_stop + SECONDS_TO_STOP[container["command"][0]], name)
 
-    def test_no_pod_serves_alone_merely_because_it_is_the_first_in_the_dns_records(self):
+    def test_a_quorum_lets_no_pod_start_alone_and_survives_the_loss_of_one(self):
         for name in WORKLOADS:
-            self.assertRegex(json.dumps(first_pod(self.objects[name])), "(?i)no.serve.alone|bootstrap.expect", name)
+            (replicas,) = re.findall(r'"replicas": (\d+)', json.dumps(self.objects[name]))
+            for quorum in re.findall(r'(?:--quorum=|"LIFERING_QUORUM", "value": ")(\d+)', json.dumps(first_pod(self.objects[name]))):
+                self.assertIn(int(quorum), range(2, int(replicas)), name)
 
     def test_the_seeds_are_a_headless_service_and_one_whose_address_never_changes(self):
         for name in WORKLOADS:

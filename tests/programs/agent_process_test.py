@@ -171,19 +171,31 @@ class Commands(Case):
 
 
 class Service(Case):
-    def test_a_member_is_ready_when_it_has_joined_or_serves_alone(self):
+    def test_a_start_completes_when_the_member_has_joined_serves_alone_or_waits_for_peers(self):
         first = Agent(self, "first")
-        for agent in first, Agent(self, "unanswered", "--join", NO_SEED), Agent(self, "joiner", "--join", first.address):
-            eventually(lambda: agent.has_reported("READY=1"))
+        for agent in (first, Agent(self, "joiner", "--join", first.address), Agent(self, "waiting", "--join", NO_SEED),
+                      Agent(self, "own-seed", "--bind", f"{HOST}:7946", "--join", f"{HOST}:7946"),
+                      Agent(self, "below-quorum", "--quorum", "2"), Agent(self, "both", "--quorum", "2", "--join", NO_SEED)):
+            eventually(lambda: agent.has_reported("READY=1"), agent.stderr.read_text)
         eventually(lambda: first.has_reported("STATUS=joined"))
 
-    def test_with_no_serve_alone_an_agent_without_peers_is_ready_only_if_it_is_its_own_seed(self):
-        waiting = Agent(self, "waiting", "--no-serve-alone", "--join", NO_SEED)
-        own_seed = Agent(self, "own-seed", "--no-serve-alone", "--bind", f"{HOST}:7946", "--join", f"{HOST}:7946")
-        eventually(lambda: own_seed.has_reported("READY=1"))
-        eventually(lambda: NO_SEED in waiting.stderr.read_text(), waiting.stderr.read_text)
-        waiting.quit()
-        self.assertFalse(waiting.has_reported("READY=1"))
+    def test_a_start_does_not_complete_if_the_seeds_are_of_another_cluster(self):
+        foreign = Agent(self, "foreign", "--cluster", "other", "--join", Agent(self, "seed").address)
+        eventually(lambda: "waiting to start a cluster" in foreign.stderr.read_text(), foreign.stderr.read_text)
+        foreign.quit()
+        self.assertFalse(foreign.has_reported("READY=1"))
+
+    def test_a_late_join_is_logged_once_and_a_member_that_never_joined_claims_no_leave(self):
+        never, late = (Agent(self, name, "--log", "info", "--join", seed) for name, seed in (("never", NO_SEED), ("late", f"{HOST}:7945")))
+        for agent in never, late:
+            eventually(lambda: "No seed has responded" in agent.stderr.read_text())
+        Agent(self, "seed", "--bind", f"{HOST}:7945")
+        eventually(lambda: "Joined the cluster" in late.stderr.read_text(), late.stderr.read_text)
+        for agent in never, late:
+            agent.process.terminate()
+            agent.process.wait(PATIENCE)
+        counts = lambda agent: [agent.stderr.read_text().count(part) for part in ("Joined the", "Left the", "Stopped before joining")]
+        self.assertEqual([counts(never), counts(late)], [[0, 0, 1], [1, 1, 0]])
 
     def test_the_agent_notifies_the_systemd_watchdog_only_if_it_is_enabled_for_this_process(self):
         other = Agent(self, "other", WATCHDOG_USEC="40000", WATCHDOG_PID="1")
@@ -214,13 +226,14 @@ class Service(Case):
 
     def test_a_member_with_a_duplicate_name_waits_until_the_name_is_available(self):
         first = Agent(self, "first")
-        second = Agent(self, "second", "--name", "first", "--join", first.address)
+        second = Agent(self, "second", "--name", "first", "--join", first.address, "--quorum", "1")
         eventually(lambda: f"Name conflict: the process at {first.address}" in second.stderr.read_text())
         eventually(lambda: second.send_command("members")["members"] == [])
         first.process.kill()
         first.process.wait()
         eventually(lambda: second.send_command("owner key").get("owner") == "first")
         eventually(lambda: second.has_reported("READY=1"))
+        self.assertNotIn("failed", [each.get("event") for each in second.printed()])
 
     def test_a_missing_key_file_exits_with_75_and_is_reported_in_the_log_format(self):
         ended = run(*OPTIONS, "--key-file", "/nonexistent", "--log-format", "json")

@@ -341,7 +341,7 @@ TEST_CASE("after SIGTERM an agent exits only when all members have removed it fr
           "[agent]") {
   auto all = form_cluster(4);
   const auto without = all[0]->fingerprint();
-  agent last("last", {all[0]->address()}, {"--no-serve-alone", "--named-service", "http=h:80"});
+  agent last("last", {all[0]->address()}, {"--named-service", "http=h:80"});
   REQUIRE(eventually([&] {
     return last.run_command("connectivity")["connectivity"].text() == "joined" &&
            last.member_count() == 5;

@@ -159,18 +159,6 @@ TEST_CASE("a POST that came through a proxy is rejected, whichever forwarding he
     CHECK_THAT(a.send_request("POST /drain", header), ContainsSubstring("HTTP/1.1 403"));
 }
 
-TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[control]") {
-  const std::string key = new_key();
-  controlled_agent a("a", key, {}, "--bootstrap-expect=3");
-  controlled_agent b("b", key, {a.member.address()});
-  controlled_agent c("c", key, {a.member.address()});
-  REQUIRE(a.becomes_healthy());
-  c.member.run_command("leave");
-  a.member.wait_for_event("left", "c");
-  CHECK_THAT(a.send_request("GET /status"), ContainsSubstring("only 2 of the 3 members"));
-  CHECK(a.status_of("POST /keys/rotate?force") == 200);
-}
-
 TEST_CASE("a failed member blocks a rotation, however long ago, until it is force-left",
           "[control]") {
   const std::string key = new_key();

@@ -299,8 +299,8 @@ TEST_CASE("a seed that can't be found is reported once, and the agent still form
   const auto warning_count = [&] {
     const auto& text = one.child().errors();
     std::size_t count = 0;
-    for (auto at = text.find("no-such-host"); at != std::string::npos;
-         at = text.find("no-such-host", at + 1)) {
+    for (auto at = text.find("resolve seed no-such-host"); at != std::string::npos;
+         at = text.find("resolve seed no-such-host", at + 1)) {
       ++count;
     }
     return count;

@@ -231,7 +231,7 @@ TEST_CASE("if two agents have the same name, the first stays and the second wait
   auto all = form_cluster(3, more);
   for (int restart = 0; restart < 3; ++restart) {
     const auto second = start_agent("n2", {all[0]->address()}, any_port(), more);
-    second->wait_for_event("failed", "n2");
+    REQUIRE(eventually([&] { return second->member_count() == 0; }));
   }
   await_agreement(all, 3);
   check_only_joins(all);

@@ -212,7 +212,9 @@ class TenantService(unittest.TestCase):
     def test_member_with_a_duplicate_name_waits_for_that_name(self):
         first = self.start("a")
         first.wait_until_ready()
-        second = self.start("a", first.gossip)
+        peer = self.start("b", first.gossip)
+        peer.wait_until_ready()
+        second = self.start("a", first.gossip, peer.gossip)
         self.assertRaises(queue.Empty, second.lines.get, timeout=2)
         self.assertEqual((first.is_healthy(), second.is_healthy()), (True, False))
         self.stop(first)

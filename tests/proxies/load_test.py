@@ -38,7 +38,8 @@ def start_instance(number):
         "INSTANCE_IP": HOST, "LIFERING_NAME": f"n{number}", "LIFERING_CLUSTER": "shop", "LIFERING_BIND": f"{HOST}:{7000 + number}",
         "LIFERING_JOIN": f"{HOST}:7000,{HOST}:7001", "LIFERING_SERVICE": f"{HOST}:{8080 + number}", "LIFERING_CONTROL": control,
         "MAX_WIDTH": "8", "MIN_LOAD": "10", "INTERVAL_MS": "1500"})
-    eventually(lambda: fetch(control, "/ready")[0] == 200, lambda: f"n{number} did not start")
+    if number > 0:  # The first waits for the second seed.
+        eventually(lambda: fetch(control, "/ready")[0] == 200, lambda: f"n{number} did not start")
     return instance
 
 

@@ -186,7 +186,7 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
       change.metadata = what.text;
       return cluster_.update(which, std::move(change));
     case kind::uncordon:
-      return cluster_.set_phase(which, member_phase::serving);
+      return cluster_.uncordon(which);
     case kind::drain:
       return cluster_.set_phase(which, member_phase::draining);
     case kind::health:

@@ -37,7 +37,7 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   const auto timeout = timeout_parameter(req);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(local).running()) throw std::system_error(errc::stopped);
-  phase == member_phase::draining ? local.drain() : local.serve();
+  phase == member_phase::draining ? local.drain() : extension(local).uncordon();
   const auto confirmed = wait ? extension(local).confirmed(timeout) : peer_confirmations{};
   // A timeout isn't thrown. `lagging` lists the members that have not confirmed the change, and we
   // report those below.
@@ -47,16 +47,12 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   if (wait) body["lagging"] = lagging;
   if (phase == member_phase::draining) warn_if_last_owner(local, local.self(), body);
   const std::string distrust = extension(local).reason_to_distrust_ring();
-  if (phase == member_phase::serving && distrust.starts_with("rejected"))
-    return error_response(
-        503,
-        "failed to uncordon this member: it is " + distrust + "; run lifering status for details",
-        body);
-  if (phase == member_phase::serving && local.self().phase != phase)
-    return error_response(503,
-                          "failed to uncordon this member: it is unhealthy, is leaving, or has not "
-                          "joined the cluster",
-                          body);
+  const bool is_kept_out = distrust.starts_with("rejected") || extension(local).lacks_members();
+  if (phase == member_phase::serving && (is_kept_out || local.self().phase != phase)) {
+    const auto state =
+        is_kept_out ? distrust : "unhealthy, is leaving, or has not joined the cluster";
+    return error_response(503, "failed to uncordon this member: it is " + state, body);
+  }
   const std::string applied_but = "the change was applied, but ";
   if (!lagging.empty()) {
     const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());

@@ -69,7 +69,7 @@ void peer_service::handle_phase_query(const incoming_query& query) {
   const bool drains = query.payload == "draining " + epoch;
   if (!drains && query.payload != "serving " + epoch) return query.respond("restarted").or_throw();
   log_change(query, drains ? "drain" : "uncordon");
-  drains ? cluster_.drain() : cluster_.serve();
+  drains ? cluster_.drain() : extension(cluster_).uncordon();
   query.respond("").or_throw();
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <lifering/detail/without_keys.hpp>
+#include <vector>
 
 namespace lifering::base {
 namespace {
@@ -50,13 +51,20 @@ std::string in_one_line(std::string_view text) {
   return escaped_if(text, [](unsigned char byte) { return byte < ' ' || byte == 0x7f; });
 }
 
-std::string name_list(std::span<const std::string> names) {
-  const auto shown = std::min<std::size_t>(names.size(), 10);
+std::string list(std::span<const std::string> items) {
+  const auto shown = std::min<std::size_t>(items.size(), 10);
   std::string text;
   for (std::size_t i = 0; i < shown; ++i)
-    text += (i == 0 ? "" : i + 1 == names.size() ? " and " : ", ") + base::quoted(names[i]);
-  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
+    text += (i == 0 ? "" : i + 1 == items.size() ? " and " : ", ") + items[i];
+  if (shown < items.size()) text += " and " + std::to_string(items.size() - shown) + " more";
   return text;
+}
+
+std::string name_list(std::span<const std::string> names) {
+  std::vector<std::string> quoted_names;
+  for (const std::string& name : names)
+    quoted_names.push_back(base::quoted(name));
+  return list(quoted_names);
 }
 
 }  // namespace lifering::base

@@ -26,7 +26,10 @@ std::string quoted_start(std::string_view text);
 /// The text with control characters, such as line breaks, written as \xHH. UTF-8 stays readable.
 std::string in_one_line(std::string_view text);
 
-/// Lists names as in `"a", "b" and "c"`. After ten names it only says how many more there are.
+/// Lists items as in `a, b and c`. After ten items it only says how many more there are.
+std::string list(std::span<const std::string> items);
+
+/// Like list(), but quotes each name.
 std::string name_list(std::span<const std::string> names);
 
 /// Reads a decimal number. Fails if the text has anything else, or the number doesn't fit the type.

@@ -217,7 +217,7 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
   if (command == "set-meta") return cluster.update({.metadata = std::string(rest)});
   if (command == "set-service") return cluster.update({.service = std::string(rest)});
   if (command == "set-weight") return cluster.update({.weight = read_weight(rest)});
-  if (command == "uncordon") return cluster.serve();
+  if (command == "uncordon") return lifering::extension(cluster).uncordon();
   if (command == "drain") return cluster.drain();
   if (command == "health") return monitor.set_health(read_health(rest));
   if (command == "suspect") return monitor.suspect(rest).or_throw();

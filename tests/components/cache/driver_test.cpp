@@ -363,5 +363,32 @@ TEST_CASE("the metrics match the counters of the node and of its cache") {
   }));
 }
 
+TEST_CASE("with a quorum, members leave in turn, and the last keeps the entries", "[long]") {
+  group all;
+  const auto with_quorum = [&](const std::string& name) {
+    options given = all.options_of(name);
+    given.quorum = 2;
+    return given;
+  };
+  all.members.emplace_back(with_quorum("a"), all.loads);
+  all.add(with_quorum("b"));
+  all.add(with_quorum("c"));
+  caching_member& last = all.members.front();
+  const auto load_count = [&] {
+    for (int key = 0; key < 50; ++key)
+      last.values->get(std::to_string(key)).or_throw();
+    return all.loads.load();
+  };
+  const int loaded = load_count();
+  for (; all.members.size() > 1; all.members.pop_back())
+    CHECK(all.members.back().member.leave(1min));
+  REQUIRE(eventually([&] { return !last.member.readiness(); }));
+  all.add(with_quorum("b"));
+  all.add(with_quorum("c"));
+  CHECK(load_count() == loaded);
+  for (caching_member& each : all.members)
+    CHECK(each.member.leave(1min));
+}
+
 }  // namespace
 }  // namespace lifering::cache_driver_test

@@ -86,7 +86,7 @@ def sidecar_broken_link():
 
 def sidecar_survivor_of_two():
     """A sidecar resets its client whether the peer has crashed or is partitioned. The younger of two instances keeps serving only after a crash."""
-    older, younger = start(2, "--replicas 2 --take-all-when-isolated", has_sidecar=True)
+    older, younger = start(2, "--replicas 2", has_sidecar=True)
     theirs = f"ip saddr {younger.host.ip}"
     with older.host.firewall(f"{theirs} meta l4proto udp drop", f"{theirs} tcp flags & rst == 0 reject with tcp reset", hooks=["input"]):
         wait_until(lambda: "failed" in younger.log.read_text(), "gossip has declared the older one failed")

@@ -522,7 +522,7 @@ def closed_output():
         with contextlib.suppress(ConnectionError):
             return exchange(0, "mn\r\n")
 
-    with Members("--bootstrap-expect", "2", count=0) as members:
+    with Members("--quorum", "2", count=0) as members:
         members.start(0, wait=False)
         members[0].stdout.close()
         members.start(1)
@@ -989,9 +989,9 @@ def crash_and_freeze():
         expect(stat(2, "resets"), 1)
 
 
-def bootstrap_expect():
-    """A member reports that it is ready only when the expected number of members have joined."""
-    with Members("--bootstrap-expect", "2", count=0) as members:
+def quorum():
+    """A member reports that it is ready only when its quorum of members has joined."""
+    with Members("--quorum", "2", count=0) as members:
         members.start(0, wait=False)
         expect(select.select([members[0].stdout], [], [], 1)[0], [])
         members.start(1)
@@ -1032,9 +1032,9 @@ def readiness():
             return control.getresponse().read().decode()
         return ""
 
-    with Members("--bootstrap-expect", "2", count=0) as members:
+    with Members("--quorum", "2", count=0) as members:
         members.start(0, "--control", f"{HOST}:11330", wait=False)
-        eventually(lambda: "fewer members are present than bootstrap_expect" in fetch("/ready"))
+        eventually(lambda: "fewer members than the quorum of 2" in fetch("/ready"))
         members.start(1)
         eventually(lambda: '"ready":true' in fetch("/ready"))
         with socket.create_connection(client_address(0), PATIENCE):

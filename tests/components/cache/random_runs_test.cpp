@@ -137,7 +137,7 @@ void run_group(std::uint64_t seed) {
   world.cuts_refuse_connections = choices.chance(1, 4);
   world.has_sidecars = choices.chance(1, 4);
   world.indirect_probes = choices.chance(1, 2);
-  world.take_all_when_isolated = choices.chance(1, 2);
+  world.removes_last_peers = choices.chance(1, 2);
   world.bytes_per_second = one_of(choices, {0U, 0U, 0U, 50'000U});
 
   std::uint64_t requests_per_hundred = 0;  // For each host and step.

@@ -283,22 +283,39 @@ TEST_CASE("every member reports a failed member as a fault until it is replaced"
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
-TEST_CASE(
-    "with --no-serve-alone, a member whose only peer hangs becomes unready, but only temporarily",
-    "[long]") {
+TEST_CASE("status names a mistyped seed, and uncordon starts the cluster without it", "[long]") {
   const scratch_directory directory;
   const auto at = directory / "a.sock";
-  agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "5000"});
-  agent second("b", {first.address()});
-  REQUIRE(eventually([&] { return run_cli_at(at, {"status"}).code == 0; }));
-  const auto is_ready = [&] {
-    return run_to_end({"/usr/bin/env", "curl", "-sf", "--unix-socket", at, "localhost/ready"})
-               .code == 0;
+  const std::string seed = own_host() + ":1";
+  agent first("a", {seed}, {"--control", at});
+  const std::string cause = "these seeds don't respond: " + seed + " (connection refused). Start";
+  const auto ready = [&] {
+    return run_to_end({"/usr/bin/env", "curl", "-s", "--unix-socket", at, "localhost/ready"}).out;
   };
-  second.child().signal(SIGSTOP);  // The closed port of a killed peer would leave no doubt.
-  CHECK(eventually([&] { return !is_ready(); }));
-  CHECK(eventually(is_ready));
-  second.kill();
+  REQUIRE(eventually([&] { return ready().find(cause) != std::string::npos; }));
+  CHECK_THAT(run_cli_at(at, {"status"}).out, ContainsSubstring(cause));
+  CHECK(run_cli_at(at, {"uncordon"}).code == 0);
+  CHECK_THAT(ready(), ContainsSubstring(R"("ready":true)"));
+}
+
+TEST_CASE("uncordon overrides the quorum only until it is next met", "[long]") {
+  const scratch_directory directory;
+  const auto at = directory / "a.sock";
+  agent first("a", {}, {"--control", at, "--quorum", "2"});
+  const auto lacks_quorum = [&] {
+    return run_cli_at(at, {"status"}).out.find("fewer members than the quorum of 2") !=
+           std::string::npos;
+  };
+  const auto owns_key = [&] { return !first.run_command("owner key")["owner"].is_null(); };
+  for (const agent::words& uncordon : {agent::words{"uncordon"}, {"uncordon", "a", "--wait"}}) {
+    agent second("b", {first.address()});
+    REQUIRE(eventually([&] { return run_cli_at(at, {"status"}).code == 0; }));
+    second.kill();
+    REQUIRE(eventually(lacks_quorum));
+    CHECK_FALSE(owns_key());
+    CHECK(run_cli_at(at, uncordon).code == 0);
+    CHECK(owns_key());
+  }
 }
 
 TEST_CASE("a rolling restart neither waits for an observer nor restarts it unless it is named",

@@ -95,7 +95,7 @@ TEST_CASE("environment variables override their options, and the other options k
                                   {"PROFILE", "wan"},
                                   {"JOIN", "one,two:7000"},
                                   {"ALLOW", "127.0.0.1"},
-                                  {"NO_SERVE_ALONE", "true"},
+                                  {"QUORUM", "3"},
                                   {"CONTROL_TOKEN", "the-given-control-token"},
                                   {"READ_TOKEN", "the-given-read-token"},
                                   {"PORT", "tcp://set.by.kubernetes"}},
@@ -106,7 +106,7 @@ TEST_CASE("environment variables override their options, and the other options k
   CHECK(read.protocol == options::wan().protocol);
   CHECK(read.seeds == std::vector<std::string>{"one", "two:7000"});
   CHECK(read.allow == std::vector<std::string>{"127.0.0.1"});
-  CHECK_FALSE(read.serve_alone);
+  CHECK(read.quorum == 3u);
   CHECK(read.control_token == "the-given-control-token");
   CHECK(read.control_read_token == "the-given-read-token");
   CHECK(read_with({}, defaults).seeds == defaults.seeds);
@@ -122,17 +122,17 @@ TEST_CASE("a variable replaces a default list, and can turn a default switch off
                          .services = {{"old", "h:1"}},
                          .pins = {"old"},
                          .dedicated = true,
-                         .serve_alone = false};
+                         .quorum = 2};
   const options read = read_with({{"NAMED_SERVICE", "new=h:2"},
                                   {"PIN", "one,two"},
                                   {"DEDICATED", "false"},
-                                  {"NO_SERVE_ALONE", "false"},
+                                  {"QUORUM", "0"},
                                   {"ALLOW", ","}},
                                  defaults);
   CHECK(read.services == lifering::service_map{{"new", "h:2"}});
   CHECK(read.pins == std::vector<std::string>{"one", "two"});
   CHECK_FALSE(read.dedicated);
-  CHECK(read.serve_alone);
+  CHECK_FALSE(read.quorum);
   CHECK(read.allow == defaults.allow);
 }
 
@@ -181,7 +181,7 @@ TEST_CASE("each environment variable sets the corresponding option", "[environme
       {{{"PROFILE", "local"}}, [](result o) { return o.protocol == options::local().protocol && o.limits.streams_per_source == options::local().limits.streams_per_source; }},
       {{{"PROFILE", "lan"}}, [](result o) { return o.protocol == options{}.protocol; }},
       {{{"MISSING_TIME", "7000"}, {"TOLERATED_OUTAGE", "8000"}}, [](result o) { return o.protocol.missing_time == 7s && o.protocol.tolerated_outage == 8s; }},
-      {{{"WARM_UP", "9"}, {"WEIGHT", "2.5"}, {"BOOTSTRAP_EXPECT", "3"}}, [](result o) { return o.warm_up == 9s && o.weight == lifering::weight(2.5) && o.bootstrap_expect == 3; }},
+      {{{"WARM_UP", "9"}, {"WEIGHT", "2.5"}, {"QUORUM", "3"}}, [](result o) { return o.warm_up == 9s && o.weight == lifering::weight(2.5) && o.quorum == 3u; }},
       {{{"LOG", "error"}, {"LOG_FORMAT", "text"}}, [](result o) { return o.level == lifering::log_level::error; }},
       {{{"PLACEMENT", "classic"}, {"VNODES", "7"}}, [](result o) { return o.placement.kind == lifering::placement_kind::classic && o.placement.vnodes == 7; }},
       {{{"SEGMENT_BITS", "9"}}, [](result o) { return o.placement.segment_bits == 9; }},

@@ -117,10 +117,13 @@ class Case(unittest.TestCase):
 
 
 class Health(Case):
-    def test_the_cluster_is_unhealthy_with_fewer_members_than_bootstrap_expect(self):
-        a, b, c = self.trio("--bootstrap-expect", "3")
+    def test_the_cluster_is_unhealthy_with_fewer_members_than_the_quorum(self):
+        a, b, c = self.trio("--quorum", "3")
         self.check_health(a)
         c.post("/leave")
+        self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a"])
+        for each in a, b:
+            each.post("/uncordon")
         self.check_health(a, "only 2 of the 3 members")
         eventually(lambda: "However, the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
 
@@ -157,12 +160,6 @@ class Health(Case):
             freeze(b.process, False)
         eventually(lambda: b.get("/status")["summary"].endswith(f"in use by the process at {replacement.address}."))
         self.assertEqual([each["cause"] for each in b.why("c")["findings"]], ["name_in_use"])
-
-    def test_an_agent_whose_seed_refuses_connections_owns_no_keys_for_ten_seconds(self):
-        began = time.time()
-        a = Agent(self, "a", "--join", f"{HOST}:1")
-        ring = eventually(lambda: [line for line in a.printed() if line.get("event") == "ring"])[0]
-        self.assertGreater(ring["t"] - began, 10)
 
     def test_a_failed_member_makes_the_cluster_unhealthy_until_force_leave(self):
         a, b, c = self.trio()
@@ -202,8 +199,8 @@ class Health(Case):
         self.assertEqual(a.why(late.address)["findings"][0]["cause"], "wrong_key")
         self.assertEqual(a.why("nobody")["well"], False)
         self.assertEqual(a.fetch("GET", "/ready")[0], 200)
-        a.end()  # Now the newcomer may be the first member of a new cluster.
-        eventually(lambda: late.fetch("GET", "/ready")[0] == 200)
+        a.end()
+        eventually(lambda: "waiting to start a cluster" in late.fetch("GET", "/ready")[1])
 
 
 class Why(Case):
@@ -319,11 +316,13 @@ class Keys(Case):
         step("key remove " + old, [f'encryption key {old} is only on "c"'] * 2 + [""])
 
     def test_a_key_rotation_requires_all_expected_members_unless_forced_even_if_all_are_drained(self):
-        a, b, c = self.trio("--bootstrap-expect", "3", own=lambda name: self.key_file(name, "a"))
-        for each in (a, b):
-            each.post("/drain?wait")
+        a, b, c = self.trio("--quorum", "3", own=lambda name: self.key_file(name, "a"))
         c.post("/leave")
-        eventually(lambda: "required by bootstrap_expect are present. Nothing was changed" in a.fetch("POST", "/keys/rotate")[1])
+        for each in (a, b):
+            eventually(lambda: each.fetch("GET", "/ready")[0] == 503)
+            each.post("/uncordon")
+            each.post("/drain?wait")
+        eventually(lambda: "required by the quorum are present. Nothing was changed" in a.fetch("POST", "/keys/rotate")[1])
         self.assertEqual(a.post("/keys/rotate?force")["left"], ["c"])
 
 

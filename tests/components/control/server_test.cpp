@@ -331,7 +331,7 @@ TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
 TEST_CASE(
     "GET /ready returns 200 only while the member is serving and its components are available") {
   auto options = controlled("");
-  options.serve_alone = false;
+  options.quorum = 2;
   lifering::component store;
   lifering::cluster member(options);
   lifering::extension(member).attach(store, "store");
@@ -340,9 +340,10 @@ TEST_CASE(
   CHECK(readiness().status == 503);
   CHECK(handle({"GET", "/ring"}).status == 200);
   member.start().serve();
-  CHECK_THAT(readiness().body, ContainsSubstring("joining"));
-  CHECK(handle({"POST", "/uncordon"}).status == 503);
-  member.join({}).or_throw();
+  CHECK_THAT(readiness().body, ContainsSubstring("waiting to start a cluster"));
+  member.drain();
+  CHECK(handle({"POST", "/uncordon"}).status == 503);  // It only undoes the drain.
+  CHECK(handle({"POST", "/uncordon"}).status == 200);
   CHECK(readiness().status == 200);
   lifering::extension(member).report(store, lifering::component_report{.available = false});
   CHECK(readiness().status == 503);
@@ -374,16 +375,14 @@ TEST_CASE(
   CHECK(readiness().status == 503);
 }
 
-TEST_CASE(
-    "GET /why reports that a member is waiting for the number of members that bootstrap_expect "
-    "requires") {
+TEST_CASE("GET /why reports that a member is waiting for its quorum") {
   auto options = controlled("");
-  options.bootstrap_expect = 3;
+  options.quorum = 3;
   lifering::cluster member(options);
   const control::handler handle(member);
   member.start().serve();
   CHECK(eventually([&] {
-    return handle({"GET", "/why", {{"target", "a"}}}).body.find("1 of the 3 members") !=
+    return handle({"GET", "/why", {{"target", "a"}}}).body.find("the quorum of 3") !=
            std::string::npos;
   }));
 }

@@ -112,11 +112,12 @@ TEST_CASE("SIGTERM doesn't wait for a command that waits for the network", "[lon
 
 TEST_CASE("the service manager receives READY when the agent has joined, and not before") {
   const service_manager manager;
-  agent first("a", {"127.0.0.1:1"}, {"--no-serve-alone"}, any_port(),
-              {"/usr/bin/env", manager.variable()});
+  agent seed("a");
+  seed.child().signal(SIGSTOP);
+  agent second("b", {seed.address()}, {}, any_port(), {"/usr/bin/env", manager.variable()});
   CHECK(manager.next_state() == "STATUS=alone");
-  agent second("b", {first.address()});
-  CHECK(manager.next_state() == "READY=1\nSTATUS=joined");
+  seed.child().signal(SIGCONT);
+  CHECK(manager.next_state().starts_with("READY=1"));
 }
 
 TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the log") {

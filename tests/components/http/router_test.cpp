@@ -9,6 +9,7 @@
 #include <lifering/http.hpp>
 #include <thread>
 
+#include "support/assertions/attempts.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/thrown_by.hpp"
@@ -222,6 +223,23 @@ TEST_CASE("a member is healthy only while its check, its router and set_health()
     set(false);
   }
   CHECK(reaches(member_phase::serving));
+}
+
+TEST_CASE("a member that lacks its quorum rejects requests without waiting for an owner") {
+  options settings = numbered(1);
+  settings.quorum = 2;
+  service first(settings, {.hang_timeout = 1h});
+  {
+    service second(numbered(2), {.hang_timeout = 1h});
+    REQUIRE(eventually([&] { return first.member.ring().size() == 2; }));
+  }
+  REQUIRE(eventually([&] { return first.member.ring().size() == 0; }));
+  CHECK(best_time_is_below(2s, [] {
+    const auto began = std::chrono::steady_clock::now();
+    const auto response = httplib::Client(own_host(), 18001).Get("/key");
+    CHECK((response && response->status == 503));
+    return std::chrono::steady_clock::now() - began;
+  }));
 }
 
 TEST_CASE("a member takes no keys until the server behind its router has responded") {

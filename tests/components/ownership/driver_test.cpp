@@ -266,7 +266,7 @@ TEST_CASE(
   REQUIRE(lifering::routing(a.member, "ownership").unpin("key", long_timeout));
   b.member.update({.weight = 0});
   CHECK(eventually([&] { return a.keys->status().shards == 16; }, long_timeout));
-  CHECK(eventually([&] { return b.keys->status().serving && !b.report().holds_lease; }));
+  CHECK(eventually([&] { return b.keys->status().serving && b.keys->status().shards == 0; }));
 
   const lifering::guard last = a.keys->enter("key", long_timeout).or_throw().guard;
   connection_of_a->stop();

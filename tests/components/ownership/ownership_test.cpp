@@ -98,25 +98,32 @@ TEST_CASE(
   CHECK(here.journal.lines() == lines{"a acquire", "a release"});
 }
 
-TEST_CASE("the last surviving member is ready while it has a lease, even if serve_alone is off") {
+TEST_CASE("a member below its quorum releases its shards, and takes all once it is uncordoned",
+          "[long]") {
   world here;
-  auto options = here.network.options("a");
-  options.serve_alone = false;
-  lifering::cluster survivor(options);
-  survivor.start().serve();
-  lifering::ownership keys(survivor, here.store, {}, {.lease = 500ms});
-  lifering::cluster other(here.network.options("b"));
-  other.start().serve();
-  REQUIRE(eventually([&] { return survivor.members().size() == 2; }, long_timeout));
-  REQUIRE(
-      eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, long_timeout));
-  here.network.partition({"b"});  // After a crash, the closed port would keep it ready anyway.
-  REQUIRE(eventually([&] { return survivor.members().size() == 1; }, long_timeout));
-  CHECK(eventually([&] { return survivor.readiness().ready; }));
+  here.protocol = lifering::options::local().protocol;
+  here.quorum = 2;
+  test_member a(here, "a", {}), b(here, "b", {}), c(here, "c", {});
+  const auto shards = [](const test_member& of) { return of.keys->status().shards; };
+  const auto soon = [](const auto& condition) { return eventually(condition, long_timeout); };
+  const auto all_hold = [&] { return std::min({shards(a), shards(b), shards(c)}) > 0; };
+  REQUIRE(soon(all_hold));
+  here.network.partition({"a"});
+  CHECK(soon([&] { return !a.member.readiness() && shards(b) + shards(c) == 1024; }));
+  here.network.heal();
+  REQUIRE(soon([&] { return all_hold() && a.member.ring().size() == 3; }));
+
+  for (test_member* each : {&b, &c}) {
+    each->member.stop();
+    each->keys.reset();
+  }
+  REQUIRE(soon([&] { return a.member.members().size() == 1 && shards(a) == 0; }));
+  lifering::extension(a.member).uncordon();
+  CHECK(soon([&] { return shards(a) == 1024; }));
   here.store->stop();
-  CHECK(eventually([&] { return survivor.readiness().reason == "this member is alone"; }));
+  CHECK(soon([&] { return !a.keys->status().serving; }));
   here.store->start();
-  CHECK(eventually([&] { return survivor.readiness().ready; }));
+  CHECK(soon([&] { return a.keys->status().serving && shards(a) == 1024; }));
 }
 
 TEST_CASE("a handler may block, finish later or fail, without delaying other keys") {

@@ -45,9 +45,9 @@ using namespace std::chrono_literals;
 std::atomic<int> skipped_seconds{0};  ///< How far the steady clock has been put forward.
 
 std::string hold(const std::string& address) {
-  lifering::testing::network network;
   std::uint64_t last_token = 0;
   for (const char* name : {"a", "b"}) {
+    lifering::testing::network network;
     lifering::cluster member(network.options(name));
     member.start().serve();
     lifering::ownership keys(member, lifering_test::named_store(address), {}, {.lease = 2s});

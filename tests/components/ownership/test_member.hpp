@@ -41,6 +41,7 @@ struct world {
   std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next member.
   lifering::protocol_options protocol = lifering::options::local().protocol;
   lifering::placement_options placement{.segment_bits = 10};
+  std::optional<unsigned> quorum;
   log_recorder journal;
   log_recorder log;
 };
@@ -52,6 +53,7 @@ struct test_member {
           auto options = in.network.options(name);
           options.protocol = in.protocol;
           options.placement = in.placement;
+          options.quorum = in.quorum;
           options.log = [&in](lifering::log_level level, std::string_view line) {
             in.log.sink()(level, std::string(to_string(level)).append(" ").append(line));
           };

@@ -174,8 +174,8 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
     member.stop();
     CHECK_FALSE(extension(member).may_bootstrap());
   }
-  SECTION("there are fewer members than bootstrap_expect") {
-    options.bootstrap_expect = 2;
+  SECTION("there are fewer members than the quorum") {
+    options.quorum = 2;
     seed.stop();
     cluster member(options);
     start_serving(member).join().or_throw();

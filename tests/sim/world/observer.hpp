@@ -23,6 +23,8 @@ class observer {
 
   /// The member's application has requested a phase: serving or draining.
   virtual void on_phase_requested(member_id, member_phase) {}
+  /// An operator uncordons the member. on_phase_requested() follows.
+  virtual void on_uncordoned(member_id) {}
   virtual void on_health_reported(member_id, bool /*good*/) {}
 
   /// Called after each call of a member's state machine: first its events in order, then the step

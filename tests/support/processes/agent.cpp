@@ -55,7 +55,7 @@ std::string any_port() {
 agent::agent(const std::string& name, const words& seeds, const words& more,
              const std::string& bind, const words& runner)
     : name_(name), serves_when_joined_(std::ranges::none_of(more, [](const std::string& word) {
-        return word == "--not-ready" || word.starts_with("--bootstrap-expect");
+        return word == "--not-ready" || word.starts_with("--quorum");
       })) {
   const auto is_ready = [](const std::string& line) {
     return line.starts_with("{\"event\":\"ready\"");

@@ -186,6 +186,7 @@ TEST_CASE("a node doesn't bootstrap a new cache while a connected seed has yet t
                             .cluster = "shards",
                             .bind = "127.0.0.1:0",
                             .seeds = {seed},
+                            .quorum = 1,
                             .placement = few_segments,
                             .level = lifering::log_level::off});
   member.start().serve();

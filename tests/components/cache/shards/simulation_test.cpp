@@ -168,7 +168,7 @@ bool all_succeeded(const shard_simulator& world, std::size_t first_call = 0) {
 /// All links fail, for a short time or beyond the partition timeout, and come back one by one.
 void outage(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 3 + seed % 4);
-  world.take_all_when_isolated = false;
+  world.removes_last_peers = false;
   // In the embedded cache, each node starts afresh after the partition timeout.
   const bool loses = seed % 3 == 0 && world.source == detail::entry_source::loader;
   world.allow_two_owners = loses;
@@ -567,7 +567,7 @@ TEST_CASE(
     "in an embedded cache, the last surviving node stays available, and starts empty after "
     "partition_timeout") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::loader);
-  world.take_all_when_isolated = false;
+  world.removes_last_peers = false;
   fill(world);
   power_off(world, 0);
   power_off(world, 1);
@@ -898,10 +898,10 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "an isolated standalone server keeps its entries, but serves them only with "
-    "take_all_when_isolated") {
+    "an isolated standalone server keeps its entries, but serves them only once "
+    "gossip has removed its peers") {
   shard_simulator world(1, simulated(3), 3, detail::entry_source::clients);
-  world.take_all_when_isolated = world.allow_two_owners = GENERATE(false, true);
+  world.removes_last_peers = world.allow_two_owners = GENERATE(false, true);
   world.submit(0, "key", "value");
   world.run_for(100ms);
   world.partition(0b001);
@@ -913,7 +913,7 @@ TEST_CASE(
   world.run_for(10s);
   const auto& late = world.submit(0, "key");
   world.run_for(5ms);
-  CHECK(late.result == (world.take_all_when_isolated ? outcome::done : outcome::unavailable));
+  CHECK(late.result == (world.removes_last_peers ? outcome::done : outcome::unavailable));
   CHECK(world.hosts[0].entries.used().entries == 1);
 }
 

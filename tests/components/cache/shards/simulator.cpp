@@ -301,7 +301,7 @@ void shard_simulator::gossip(host& from, host& to) {
   if (!gossip_works || !random.chance(1, 6)) return;
   const auto neighbour = [&](const host& other) { return reaches(from, other); };
   const auto can_relay = [&](const host& third) { return neighbour(third) && reaches(third, to); };
-  from.gossip.isolated = !take_all_when_isolated && !from.gossip.addresses.empty() &&
+  from.gossip.isolated = !removes_last_peers && !from.gossip.addresses.empty() &&
                          std::ranges::none_of(hosts, neighbour);
   if (from.gossip.isolated) return;
   const bool present = neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, can_relay));

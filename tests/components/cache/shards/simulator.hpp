@@ -162,9 +162,9 @@ class shard_simulator {
   bool requires_receipts = true;
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
   bool indirect_probes = false;
-  /// As lifering::options::take_all_when_isolated. If false, a host that reaches no peer declares
-  /// no peer failed.
-  bool take_all_when_isolated = true;
+  /// Whether a host that reaches no peer removes them all, as one of a pair does, or a survivor
+  /// whose operator runs force-leave. Otherwise it is isolated.
+  bool removes_last_peers = true;
   bool allow_two_owners = false;
   std::size_t bytes_per_second = 0;       ///< For each connection; 0 is unlimited.
   std::uint64_t breaks_per_thousand = 0;  ///< For each connection and step.

@@ -1,6 +1,4 @@
 // Whether a member is alone, joined or rejected, and what it owns meanwhile.
-#include <lifering/testing.hpp>
-
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
 
@@ -33,37 +31,32 @@ TEST_CASE("events, the monitor and a metric all report whether a member is alone
   CHECK(reported == std::vector{connectivity::alone, connectivity::joined, connectivity::alone});
 }
 
-TEST_CASE("a member that must not serve alone owns nothing until it has joined", "[connectivity]") {
+TEST_CASE("one of two seeds waits for a second member, and keeps serving after that has left",
+          "[connectivity]") {
   auto options = member_options("a");
-  options.serve_alone = false;
+  options.bind = own_host() + ":17001";
+  options.seeds = {options.bind, own_host() + ":17002"};
   cluster first(options);
-  first.start().serve();
-  first.serve();
+  first.serve_when_joined().or_throw();
+  first.serve();  // Only an operator can end the wait.
   CHECK_FALSE(first.owner("key"));
-
-  SECTION("the only seed bootstraps the cluster") {
-    first.join(seeds_of(first)).or_throw();
-    CHECK(first.owns("key"));
-  }
-  SECTION("one of several seeds waits for a second member, and keeps serving after that has left") {
-    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error() == errc::no_seed_responded);
-    CHECK_FALSE(first.owner("key"));
-    options.name = "b";
-    cluster second(options);
-    start_serving(second).join(seeds_of(first)).or_throw();
-    CHECK(second.ring().find("b") != nullptr);
-    CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
-    second.leave().or_throw();
-    CHECK(eventually([&] { return monitor(first).connectivity() == connectivity::alone; }));
-    CHECK(first.owns("key"));
-  }
+  CHECK_THAT(first.readiness().reason,
+             Catch::Matchers::ContainsSubstring(options.seeds[1] + " (connection refused)"));
+  options.name = "b";
+  options.bind = options.seeds[1];
+  cluster second(options);
+  second.serve_when_joined().or_throw();
+  CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
+  second.leave().or_throw();
+  CHECK(eventually([&] { return monitor(first).connectivity() == connectivity::alone; }));
+  CHECK(first.owns("key"));
 }
 
-TEST_CASE("with bootstrap_expect, no key has an owner until that many members have joined",
+TEST_CASE("with a quorum, no key has an owner until that many members have joined",
           "[connectivity]") {
   const auto expecting_three = [](std::string name) {
     auto options = member_options(std::move(name));
-    options.bootstrap_expect = 3;
+    options.quorum = 3;
     return options;
   };
   cluster a(expecting_three("a"));
@@ -75,7 +68,7 @@ TEST_CASE("with bootstrap_expect, no key has an owner until that many members ha
   b.join(seeds_of(a)).or_throw();
   CHECK_FALSE(a.owner("key"));
   CHECK_FALSE(b.owner("key"));
-  CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than bootstrap_expect"));
+  CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than the quorum of 3"));
 
   b.drain();  // A draining peer must not count as a sign of a bootstrapped cluster.
   b.await_agreement(patience).or_throw();
@@ -107,17 +100,4 @@ TEST_CASE(
   REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::rejected; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
-}
-
-TEST_CASE("with take_all_when_isolated, an isolated member owns every key",
-          "[connectivity][long]") {
-  lifering::testing::network network;
-  auto options = network.options("a");
-  options.take_all_when_isolated = true;
-  cluster a(options), b(network.options("b")), c(network.options("c"));
-  for (cluster* each : {&a, &b, &c})
-    each->start().serve();
-  REQUIRE(eventually([&] { return a.ring().size() == 3 && a.await_agreement(patience); }));
-  network.partition({"a"});
-  CHECK(eventually([&] { return a.ring().size() == 1; }));
 }

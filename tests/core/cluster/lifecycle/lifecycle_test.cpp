@@ -89,25 +89,14 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
   }
 }
 
-TEST_CASE(
-    "serve_when_joined() makes a member ready if it has no seed, or the seed's port is closed",
-    "[lifecycle]") {
+TEST_CASE("serve_when_joined() returns if a seed's port is closed, but the member owns no keys",
+          "[lifecycle]") {
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
   CHECK(member.serve_when_joined());
-  CHECK(member.readiness());
-}
-
-TEST_CASE(
-    "a member that must not serve alone doesn't bootstrap if the seeds of join() didn't respond",
-    "[lifecycle]") {
-  auto options = service_options("a");
-  options.serve_alone = false;
-  cluster member(options);
-  CHECK(start_serving(member).join({own_host() + ":1"}).error() == errc::no_seed_responded);
-  CHECK(member.serve_when_joined());
-  CHECK_FALSE(member.owner("key"));
+  CHECK(member.readiness().ready == options.seeds.empty());
+  CHECK(member.owns("key") == options.seeds.empty());
 }
 
 TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecycle][long]") {

@@ -117,10 +117,11 @@ TEST_CASE("a member is not ready until a seed has responded", "[readiness]") {
   CHECK(members_when_ready.get_future().get() == 2);
 }
 
-TEST_CASE("the first member of a cluster waits if its seeds' ports are closed",
+TEST_CASE("a member that may start alone still waits 10 s if its seeds' ports are closed",
           "[readiness][long]") {
   auto options = member_options("a");
   options.seeds = {own_host() + ":1"};
+  options.quorum = 1;
   cluster member(options);
   const auto began = std::chrono::steady_clock::now();
   CHECK(start_serving(member).join().error() == lifering::errc::no_seed_responded);

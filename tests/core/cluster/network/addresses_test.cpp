@@ -145,6 +145,19 @@ TEST_CASE("an advertised host name is resolved to its address, and start() fails
   CHECK(found->text.find("absent.test") != std::string::npos);
 }
 
+TEST_CASE("new members wait for a name that lists only ready pods, and say so",
+          "[cluster][addresses]") {
+  name_server names;
+  auto options = reserved_port_options("a");
+  options.name_server = names.address();
+  options.seeds = {"pods.test"};
+  cluster member(options);
+  member.serve_when_joined().or_throw();
+  CHECK_FALSE(member.owner("key"));
+  for (const char* part : {"these seeds don't respond: pods.test (", "publishNotReadyAddresses"})
+    CHECK_THAT(member.readiness().reason, Catch::Matchers::ContainsSubstring(part));
+}
+
 TEST_CASE("a member neither accepts traffic from nor connects to an address outside options::allow",
           "[cluster][addresses]") {
   auto options = member_options("closed");

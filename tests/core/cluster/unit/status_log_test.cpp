@@ -107,8 +107,7 @@ TEST_CASE("the log line for a failed join promises a retry only if no seed respo
   CHECK(test.log.lines() ==
         std::vector<std::string>{
             "No seed has responded yet (why). Retrying; this member owns no keys in the meantime.",
-            "Could not join: why.", "Could not join: why.",
-            "No seeds are configured. Waiting for the expected members."});
+            "Could not join: why.", "Could not join: why.", "No seeds are configured."});
 }
 
 TEST_CASE("the list of rejected senders keeps the last 32, without duplicates", "[status_log]") {
@@ -145,6 +144,8 @@ TEST_CASE("each event is logged with the expected text and level", "[status_log]
   peer.phase = lifering::member_phase::draining;
   status.member_updated(*before, *make_record(peer));
   status.join_ended({.count = 1}, true, true);
+  status.joined();
+  status.joined();
   status.join_ended({lifering::errc::no_seed_responded}, true, true);
   const lifering::base::time_point start{1h};
   status.connectivity(connectivity::isolated, false, peer.address, {}, start);

@@ -1,0 +1,50 @@
+// Decides whether we are in contact with `options::quorum` members.
+//
+// Normally the member list tells. But a small minority can take a minute to remove a large
+// majority, since most of its probes and gossip are lost. So if a probe of ours has failed, and
+// suspicions persist, we hold a *roll call*: we ping all peers, and count those that respond.
+// Evidence: the scenario
+// quorum-two-of-100.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <set>
+
+#include "swim/membership/failure_detector.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class quorum_tracker {
+ public:
+  quorum_tracker(shared_state& shared, const failure_detector& detector) noexcept
+      : shared_(shared), detector_(detector) {}
+
+  /// Members of weight 0 don't count. Suspects do, or a brief pause would stop a cluster that is
+  /// exactly at its quorum. Evidence: the scenario quorum-tolerates-outage.
+  bool is_met() const noexcept;
+
+  /// Returns whether the ack is a response to our roll call.
+  bool on_ack(std::uint64_t sequence, member_index peer);
+
+  void advance();
+  base::time_point next_deadline() const noexcept { return call_.next_round; }
+
+ private:
+  struct roll_call {
+    std::optional<std::uint64_t> sequence;  ///< Empty while none of our probes has failed.
+    base::time_point next_round = base::never;
+    base::time_point deadline = base::never;  ///< From then on, we lack the quorum.
+    std::set<member_index> responders{};
+  };
+
+  /// Whether we and these peers are enough.
+  bool suffice(const auto& peers) const noexcept;
+
+  shared_state& shared_;
+  const failure_detector& detector_;
+  roll_call call_;
+};
+
+}  // namespace lifering::swim
