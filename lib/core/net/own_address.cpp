@@ -13,6 +13,7 @@
 
 #include "base/system/socket_address.hpp"
 #include "net/address.hpp"
+#include "net/advertise.hpp"
 
 namespace lifering::net {
 namespace {
@@ -54,7 +55,8 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
                          bool is_host_name)
     : is_v4_only_(bound.is_v4()),
       address_(given.value_or(bound)),
-      origin_(given ? "configured" : "bind address") {
+      origin_(given ? "configured" : "bind address"),
+      next_lookup_(is_host_name ? base::time_point{} : base::never) {
   if (address_.port == 0) address_.port = bound.port;
   if (!bound.is_unspecified() || (given && !is_host_name)) return;
   // Guess an address if none was given, or if the given host name resolved to loopback, which other
@@ -89,6 +91,7 @@ bool own_address::adopt(const std::optional<endpoint>& found, chosen_by method,
   if (!found) return false;
   address_.bytes = found->bytes;
   chosen_by_ = method;
+  next_lookup_ = base::never;
   origin_ = origin;
   return true;
 }
@@ -162,6 +165,22 @@ bool own_address::refresh(const swim::protocol* protocol, base::time_point now) 
       (protocol != nullptr && adopt_route_to_members(*protocol, member_state::failed));
   if (!has_route && !is_valid) guess();
   return address_ != before;
+}
+
+bool own_address::wants_lookup(const swim::protocol& protocol, base::time_point now) {
+  if (now < next_lookup_ || protocol.connectivity() == connectivity::joined) return false;
+  next_lookup_ = now + 2 * refresh_interval;
+  return true;
+}
+
+bool own_address::adopt_lookup(std::vector<endpoint> found) {
+  std::erase_if(found, [this](const endpoint& each) {
+    return each.is_v4() != address_.is_v4() || each.is_loopback() != address_.is_loopback();
+  });
+  const endpoint* best = best_advertised(found);
+  if (!best || std::ranges::count(found, address_.bytes, &endpoint::bytes) > 0) return false;
+  address_.bytes = best->bytes;
+  return true;
 }
 
 }  // namespace lifering::net

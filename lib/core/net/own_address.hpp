@@ -12,6 +12,7 @@
 #include <optional>
 #include <span>
 #include <string_view>
+#include <vector>
 
 #include "base/time.hpp"
 #include "swim/protocol.hpp"
@@ -48,8 +49,14 @@ class own_address {
   /// `protocol` is null before the protocol has started.
   bool refresh(const swim::protocol* protocol, base::time_point now);
 
+  /// Whether to look up the host name again now. While no peer accepts this member, the name may
+  /// still have had a former address, as after a pod's restart.
+  bool wants_lookup(const swim::protocol& protocol, base::time_point now);
+  /// Takes the result of that lookup, and returns true if the address has changed.
+  bool adopt_lookup(std::vector<endpoint> found);
+
  private:
-  /// How the current address was chosen. A `fixed` address never changes.
+  /// How the current address was chosen. refresh() never changes a `fixed` one.
   enum class chosen_by { fixed, host_name, route, guess };
 
   /// The local address from which this host would send to `target`, if it has a route.
@@ -76,6 +83,7 @@ class own_address {
   endpoint route_destination_;
   std::optional<endpoint> seed_;         ///< The seed address that remember_seed() has stored.
   base::time_point next_seed_change_{};  ///< Until then, remember_seed() keeps `seed_`.
+  base::time_point next_lookup_;         ///< `never` unless the address is that of a host name.
   base::time_point next_refresh_{};      ///< When refresh() checks the address again.
 };
 

@@ -145,6 +145,24 @@ TEST_CASE("an advertised host name is resolved to its address, and start() fails
   CHECK(found->text.find("absent.test") != std::string::npos);
 }
 
+TEST_CASE("a member joins once its advertised name no longer has a former address",
+          "[cluster][addresses][long]") {
+  name_server names;
+  names.add_v4("node.test", "127.0.0.2");
+  cluster seed(member_options("seed"));
+  auto options = reserved_port_options("named");
+  options.name_server = names.address();
+  options.advertise = "node.test";
+  options.seeds = seeds_of(start_serving(seed));
+  cluster named(options);
+  start_serving(named);
+  REQUIRE(
+      eventually([&] { return named.readiness().reason.find("rejected") != std::string::npos; }));
+  names.clear();
+  names.add_v4("node.test", own_host());
+  CHECK(eventually([&] { return named.readiness() && seed.ring().size() == 2; }));
+}
+
 TEST_CASE("new members wait for a name that lists only ready pods, and say so",
           "[cluster][addresses]") {
   name_server names;
