@@ -233,6 +233,7 @@ class investigation {
     const bool is_displaced = evidence.has_responded() && evidence.inspected.name != known.name;
     findings_ = is_displaced ? std::vector{address_taken_finding(known, evidence.inspected.name)}
                              : diagnose(evidence);
+    if (evidence.is_unreachable()) add_rejection_at(known.address);
     // The member is no longer at its old address. It may have been restarted on another host and be
     // unable to rejoin, so we look for its name among the processes that members have rejected.
     if (is_displaced || evidence.is_unreachable()) {
@@ -263,11 +264,17 @@ class investigation {
     const auto evidence = examine(address, find_known(cluster_, &member::address, address));
     findings_ = diagnose(evidence);
     if (findings_.empty()) add_healthy(evidence);
+    if (evidence.is_unreachable()) add_rejection_at(address);
+  }
+
+  /// A process that exits when it is rejected doesn't respond between its restarts, so a recent
+  /// rejection at its address is the likely cause.
+  void add_rejection_at(const endpoint& address) {
     const auto report =
         std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
-    if (!evidence.is_unreachable() || report == rejections_.end()) return;
-    // The process doesn't respond, but a member has rejected it earlier, so we report that too.
-    findings_.push_back(diagnose(report->rejected, report->reporter, report->age));
+    if (report != rejections_.end())
+      findings_.insert(findings_.begin(),
+                       diagnose(report->rejected, report->reporter, report->age));
   }
 
   cluster& cluster_;

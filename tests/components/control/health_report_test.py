@@ -228,6 +228,21 @@ class Why(Case):
         foreign = Agent(self, "foreign", "--cluster", "other")
         self.check_causes(a, foreign.address, "wrong_cluster")
 
+    def test_a_member_that_keeps_restarting_with_a_wrong_setting_can_be_diagnosed_by_name_or_by_address(self):
+        for cause, wrong in ("wrong_cluster", ["--cluster", "other"]), ("wrong_key", self.key_file("wrong", "b")):
+            right = self.key_file("right", "a")
+            a = Agent(self, f"{cause}-a", *right)
+            bind = ["--bind", self.on_other_host(a.address)]
+            b = Agent(self, f"{cause}-b", *right, *bind, seed=a)
+            self.check_causes(a, b.name, "none")
+            b.post("/leave")
+            b.end()
+            restarted = Agent(self, b.name, *(right if cause == "wrong_cluster" else ()), *wrong, *bind, seed=a)
+            eventually(lambda: "waiting for a response" not in restarted.fetch("GET", "/ready")[1])
+            restarted.end()
+            for target in b.name, b.address:
+                self.check_causes(a, target, cause, "left")
+
     def test_a_newcomer_with_a_different_transport_is_unready_and_both_sides_report_the_cause(self):
         for ours, theirs in ("tcp", "udp"), ("udp", "tcp"):
             seed = Agent(self, f"{ours}-seed", "--transport", ours)

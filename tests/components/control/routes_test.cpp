@@ -781,9 +781,9 @@ TEST_CASE(
                                                     row(wrong_placement, "10.0.0.9:0", "y"),
                                                     row(wrong_key, "10.0.0.2:7946", "")});
   always_respond(all.c, "lifering.rejections", rows.dump());
-  CHECK(all.eventually_finds("10.0.0.8", {"process_gone", "name_in_use"}));
+  CHECK(all.eventually_finds("10.0.0.8", {"name_in_use", "process_gone"}));
   CHECK(all.eventually_finds("10.0.0.8:1", {"process_gone"}));
-  CHECK(all.eventually_finds("10.0.0.9:1", {"process_gone", "wrong_placement"}));
+  CHECK(all.eventually_finds("10.0.0.9:1", {"wrong_placement", "process_gone"}));
   CHECK(all.eventually_finds("10.0.0.2", {"none"}));
 }
 
