@@ -8,7 +8,6 @@
 #include "base/containers/scratch.hpp"
 #include "base/text.hpp"
 #include "wire/body.hpp"
-#include "wire/encryption/challenger.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
 
@@ -34,14 +33,6 @@ struct reusable_message {
     message.Clear();
   }
 };
-
-/// Whether the packet's challenge and echo are odd if it came on a stream, and even if it came as a
-/// datagram. This stops an attacker from replaying a recorded stream frame as a datagram, because
-/// every encrypted frame carries an odd challenge or echo.
-bool has_right_parity(const handshake_numbers& numbers, bool is_stream) {
-  return (numbers.challenge == 0 || challenger::is_for_stream(numbers.challenge) == is_stream) &&
-         (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
-}
 
 /// The payload of a key mismatch notice is a zero byte and the sender's rank: its age, with
 /// `starting_bit` set if it is starting. It can't be mistaken for another payload: no Protobuf
@@ -81,12 +72,12 @@ std::size_t codec::overhead() const {
 
 void codec::encode(const swim::packet& from, std::vector<std::uint8_t>& out,
                    const handshake_numbers& handshake) {
-  write(from, handshake, max_vouchers_size, std::nullopt, out);
+  write(from, packet_kind::datagram, handshake, std::nullopt, out);
 }
 
 void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                          const handshake_numbers& handshake) {
-  write(from, handshake, max_packet, std::nullopt, out);
+  write(from, packet_kind::frame, handshake, std::nullopt, out);
 }
 
 void codec::encode_key_mismatch(swim::rank own, std::vector<std::uint8_t>& out) const {
@@ -132,12 +123,11 @@ bool codec::encode_trimmed(const swim::packet& from, std::size_t max_size,
 
 bool codec::encode_within(const swim::packet& from, const handshake_numbers& handshake,
                           std::size_t size, std::vector<std::uint8_t>& out) {
-  return write(from, handshake, max_vouchers_size, size, out);
+  return write(from, packet_kind::datagram, handshake, size, out);
 }
 
-bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
-                  std::size_t max_vouchers, std::optional<std::size_t> padded_size,
-                  std::vector<std::uint8_t>& out) {
+bool codec::write(const swim::packet& from, packet_kind kind, const handshake_numbers& handshake,
+                  std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out) {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const bool encrypted = keys && keys->encrypts();
   const base::scratch<reusable_message> reused;
@@ -146,8 +136,10 @@ bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
   message.mutable_sender()->set_challenge(handshake.challenge);
   message.mutable_sender()->set_echo(handshake.echo);
   if (encrypted) {
+    const bool is_frame = kind == packet_kind::frame;
     message.mutable_sender()->set_counter(++packets_encrypted_);
-    write_vouchers(from, replay_guard_, max_vouchers, message);
+    message.mutable_sender()->set_is_frame(is_frame);
+    write_vouchers(from, replay_guard_, is_frame ? max_packet : max_vouchers_size, message);
   }
   body_size = message.ByteSizeLong();
 
@@ -175,7 +167,7 @@ bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
   return true;
 }
 
-decode_error codec::read(bytes_view from, swim::packet& to) {
+decode_error codec::read(bytes_view from, packet_kind expected, swim::packet& to) {
   envelope outer;
   if (const auto error = read_envelope(from, outer); error != decode_error::none) return error;
   if (outer.cluster_id != cluster_id_) return decode_error::wrong_cluster;
@@ -203,6 +195,10 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   receipt_.handshake = {message.sender().challenge(), message.sender().echo()};
   if (!outer.encrypted) return decode_error::none;
 
+  // Anybody can make a member encrypt a frame, such as the rejection of a wrong cluster id. Its
+  // sequence number is new to every peer, so it would pass as a fresh datagram.
+  if (message.sender().is_frame() != (expected == packet_kind::frame))
+    return decode_error::repeated;
   receipt_.encrypted = true;
   receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
   receipt_.number = message.sender().counter();
@@ -216,17 +212,14 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
 }
 
 decode_error codec::decode(bytes_view from, swim::packet& to) {
-  const auto error = read(from, to);
+  const auto error = read(from, packet_kind::datagram, to);
   if (error != decode_error::none || !receipt_.encrypted) return error;
-  const bool is_new = has_right_parity(receipt_.handshake, false) &&
-                      replay_guard_.accept(to.from.name, to.from.epoch, receipt_.number);
+  const bool is_new = replay_guard_.accept(to.from.name, to.from.epoch, receipt_.number);
   return is_new ? decode_error::none : decode_error::repeated;
 }
 
 decode_error codec::decode_frame(bytes_view from, swim::packet& to) {
-  const auto error = read(from, to);
-  if (error != decode_error::none || !receipt_.encrypted) return error;
-  return has_right_parity(receipt_.handshake, true) ? decode_error::none : decode_error::repeated;
+  return read(from, packet_kind::frame, to);
 }
 
 void codec::mark_verified(const swim::sender& sender) {

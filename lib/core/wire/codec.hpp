@@ -74,8 +74,9 @@ class codec {
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
               const handshake_numbers& handshake = {});
 
-  /// Like encode(), but appends a frame for a stream. The only difference is that the vouchers
-  /// (encryption/vouchers.hpp) of a frame are not limited to `max_vouchers_size` bytes.
+  /// Like encode(), but appends a frame for a stream. An encrypted frame never decodes as a
+  /// datagram, nor the other way round. The vouchers (encryption/vouchers.hpp) of a frame are not
+  /// limited to `max_vouchers_size` bytes.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
 
@@ -143,12 +144,13 @@ class codec {
   std::string describe_keys() const;
 
  private:
-  /// Implements the encode functions. `max_vouchers` limits the bytes for vouchers
-  /// (encryption/vouchers.hpp). Returns false if the packet exceeds `padded_size`.
-  bool write(const swim::packet& from, const handshake_numbers& handshake, std::size_t max_vouchers,
+  enum class packet_kind : std::uint8_t { datagram, frame };
+
+  /// Implements the encode functions. Returns false if the packet exceeds `padded_size`.
+  bool write(const swim::packet& from, packet_kind kind, const handshake_numbers& handshake,
              std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out);
-  /// Decrypts and parses a packet and fills `receipt_`, without checking for replays.
-  decode_error read(bytes_view from, swim::packet& to);
+  /// Decrypts and parses a packet and fills `receipt_`, without checking its sequence number.
+  decode_error read(bytes_view from, packet_kind expected, swim::packet& to);
 
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;

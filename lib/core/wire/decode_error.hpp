@@ -17,7 +17,7 @@ enum class decode_error : std::uint8_t {
   bad_field,        ///< A field has an impossible value (an empty name, an address of 5 bytes).
   not_encrypted,    ///< Not encrypted, although we require encryption.
   cannot_decrypt,   ///< Encrypted, and none of our keys decrypts it.
-  repeated,         ///< Received before, or so old that we can't tell.
+  repeated,         ///< Received before, too old to tell, or a frame and a datagram swapped.
   wrong_transport,  ///< Only one of the two members sends its datagrams on streams.
 };
 

@@ -285,6 +285,32 @@ struct receiving_member : faked_member {
   wire::codec codec{"test", nullptr, /*streams_only=*/true};
 };
 
+/// A member that requires encryption, and whose peer at host(1) has passed the handshake.
+struct member_with_verified_peer : receiving_member {
+  static driver_options encrypted_options() {
+    auto options = slow_options();
+    options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
+    return options;
+  }
+
+  member_with_verified_peer() : receiving_member(encrypted_options()) {
+    codec = wire::codec("test", encrypted_options().keys, /*streams_only=*/true);
+    add_members(driver(), {host(1).to_string()});
+    genuine = ping_as(host(1), host(1));
+    const auto replies = std::make_shared<fake_stream>();
+    network->connects.at(0)({}, replies);
+    run_ready(context);
+    wire::frame_reader reader;
+    reader.feed(replies->written);
+    reader.next();  // The greeting.
+    swim::packet challenge;
+    REQUIRE(codec.decode(reader.next(), challenge) == wire::decode_error::none);
+    receive(genuine, ping_from(host(1), {0, codec.last_receipt().handshake.challenge}));
+  }
+
+  std::shared_ptr<fake_stream> genuine;  ///< The peer's own connection.
+};
+
 TEST_CASE(
     "the greeting packet that opens a TCP transport connection matches its recorded encoding") {
   const bytes recorded{'l', 'r', 2, 2, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
@@ -390,22 +416,7 @@ TEST_CASE(
 TEST_CASE(
     "a connection that carries a member's encrypted packets is trusted only if it announces that "
     "member's address") {
-  auto options = slow_options();
-  options.keys = wire::testing::test_keyring(encryption_mode::require, {1});
-  receiving_member test(options);
-  test.codec = wire::codec("test", options.keys, /*streams_only=*/true);
-  add_members(test.driver(), {host(1).to_string()});
-  const auto genuine = test.ping_as(host(1), host(1));
-  const auto replies = std::make_shared<fake_stream>();
-  test.network->connects.at(0)({}, replies);
-  run_ready(test.context);
-  wire::frame_reader reader;
-  reader.feed(replies->written);
-  reader.next();  // The greeting.
-  swim::packet challenge;
-  REQUIRE(test.codec.decode(reader.next(), challenge) == wire::decode_error::none);
-  test.receive(genuine,
-               test.ping_from(host(1), {0, test.codec.last_receipt().handshake.challenge}));
+  member_with_verified_peer test;
 
   // A trusted connection replaces the earlier one that claims the same address.
   const bool claims_own_address = GENERATE(false, true);
@@ -414,6 +425,23 @@ TEST_CASE(
   test.receive(first, test.ping_from(host(1)));
   test.receive(test.greet(host(3), claimed), test.ping_from(host(1)));
   CHECK(is_closed(first) == claims_own_address);
+}
+
+TEST_CASE("an outsider cannot replace a member's connection by passing on a frame of that member") {
+  member_with_verified_peer test;
+
+  swim::packet rejection;
+  rejection.from = {.name = host(1).to_string(), .epoch = 1};
+  rejection.body = swim::rejection{swim::rejection_reason::wrong_cluster, ""};
+  bytes frame, datagram;
+  test.codec.encode_frame(rejection, frame);
+  test.codec.encode(rejection, datagram);
+  const auto claimant = test.greet(host(2), host(1));
+  test.receive(claimant, frame);
+  CHECK(test.driver().count().dropped_repeated == 1);
+  CHECK_FALSE(is_closed(test.genuine));
+  test.receive(claimant, datagram);  // The control: only the member itself can send this.
+  CHECK(is_closed(test.genuine));
 }
 
 TEST_CASE("incoming connections are limited to one per member, and to max_connections in total") {

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <array>
 #include <asio/ip/udp.hpp>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -42,7 +43,7 @@ class encrypted_group {
     auto options = quick_options(name, "127.0.0.1:0");
     keyrings.push_back(keyring_of(mode, std::move(keys)));
     options.keys = keyrings.back();
-    options.protocol.placement = placement;
+    if (configure) configure(options);
     members.push_back(std::make_unique<peer>(context, std::move(options)));
     REQUIRE_FALSE(members.back()->driver().open());
     members.back()->driver().start();
@@ -72,6 +73,11 @@ class encrypted_group {
     return count;
   }
 
+  void run_for(base::duration virtual_duration) {
+    const auto end = std::chrono::steady_clock::now() + virtual_duration;
+    REQUIRE(run_until(context, [&] { return std::chrono::steady_clock::now() >= end; }));
+  }
+
   /// Runs until each member has sent that many more probes.
   bool run_for_probes(std::uint64_t probes) {
     std::vector<std::uint64_t> goals;
@@ -98,7 +104,8 @@ class encrypted_group {
 
   virtual_time time;
   asio::io_context context;
-  std::uint64_t placement = 0;  ///< Of members that are added from now on.
+  /// Changes the options of members that are added from now on.
+  std::function<void(driver_options&)> configure;
   std::vector<std::shared_ptr<keyring>> keyrings;
   std::vector<std::unique_ptr<peer>> members;
 };

@@ -35,7 +35,7 @@ TEST_CASE(
     "back",
     "[encryption]") {
   encrypted_group all;
-  all.placement = 7;
+  all.configure = [](driver_options& options) { options.protocol.placement = 7; };
   for (int i = 0; i < 4; ++i)
     all.add_joined(encryption_mode::off);
   REQUIRE(all.all_see(4));

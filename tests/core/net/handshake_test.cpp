@@ -250,7 +250,7 @@ TEST_CASE("the key mismatch notice on a stream does not decode as a frame or as 
   request.from.name = "outsider";
   request.from.epoch = 5;
   std::vector<std::uint8_t> bytes;
-  junk.encode(request, bytes, {4711, 0});
+  junk.encode_frame(request, bytes, {4711, 0});
   asio::ip::tcp::socket caller(all.context);
   caller.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
   asio::write(caller, asio::buffer(bytes));
@@ -277,7 +277,7 @@ TEST_CASE("frames that were recorded on one encrypted stream are rejected on ano
   request.from.epoch = 5;
   request.body = swim::sync_request{true, false};
   std::vector<std::uint8_t> bytes;
-  recorded.encode(request, bytes, {0, 12345});
+  recorded.encode_frame(request, bytes, {0, 12345});
   asio::ip::tcp::socket caller(all.context);
   caller.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
   asio::write(caller, asio::buffer(bytes));

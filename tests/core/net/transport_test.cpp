@@ -36,7 +36,8 @@ TEST_CASE("a packet that can't be accepted is counted by its reason, and a misma
       {"another key", " cannot_decrypt=1", " streams_failed=1 cannot_decrypt=1", " read write read",
        errc::wrong_key},
       {"another program", " not_ours=1", " streams_failed=1 not_ours=1", " read close"},
-      {"a misplaced challenge", " repeated=1", " streams_failed=1 repeated=1", " read close"},
+      {"a frame and a datagram swapped", " repeated=1", " streams_failed=1 repeated=1",
+       " read close"},
       {"no challenge", " unverified=1 challenges_sent=1", " streams_failed=1 unverified=1",
        " read close"},
       {"a challenge", " unverified=1 challenges_sent=1", " challenges_sent=1", " read write read"},
@@ -50,12 +51,12 @@ TEST_CASE("a packet that can't be accepted is counted by its reason, and a misma
     wire::codec codec(
         each.sender == "another cluster" ? "other" : "test",
         each.sender == "no key" ? nullptr : required_key(each.sender == "another key" ? 'b' : 'a'));
-    wire::handshake_numbers numbers;  // They are odd on streams, and even in datagrams.
-    if (each.sender == "a challenge") numbers.challenge = is_stream ? 5 : 4;
-    if (each.sender == "a misplaced challenge") numbers.challenge = is_stream ? 4 : 5;
+    wire::handshake_numbers numbers;
+    if (each.sender == "a challenge") numbers.challenge = 4;
+    const bool is_frame = is_stream != (each.sender == "a frame and a datagram swapped");
     std::vector<std::uint8_t> bytes;
-    is_stream ? codec.encode_frame(ping_for(test.driver()), bytes, numbers)
-              : codec.encode(ping_for(test.driver()), bytes, numbers);
+    is_frame ? codec.encode_frame(ping_for(test.driver()), bytes, numbers)
+             : codec.encode(ping_for(test.driver()), bytes, numbers);
     if (each.sender == "another version") bytes[2] = bytes[3] = 99;
     if (each.sender == "another program") bytes[0] = 'G';
 

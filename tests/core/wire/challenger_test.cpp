@@ -1,7 +1,6 @@
 // Challenges can't be guessed, and expire.
 #include "wire/encryption/challenger.hpp"
 
-#include <algorithm>
 #include <set>
 
 #include "support/assertions/catch.hpp"
@@ -38,19 +37,9 @@ TEST_CASE("a challenge is bound to the sender, its address and the challenger",
   CHECK_FALSE(issuer.is_echo(0, "a", 1, here, 10));
 }
 
-TEST_CASE("a handshake challenge for a datagram is never mistaken for a challenge for a stream",
-          "[wire][encryption]") {
-  const challenger issuer;
-  for (std::uint64_t period = 1; period <= 100; ++period)
-    CHECK_FALSE(challenger::is_for_stream(issuer.challenge_for("a", 1, here, period)));
-}
-
-TEST_CASE(
-    "random handshake challenges for streams are distinct, and are recognized as stream challenges",
-    "[wire][encryption]") {
+TEST_CASE("random handshake challenges for streams are distinct", "[wire][encryption]") {
   std::set<std::uint64_t> drawn;
   for (int i = 0; i < 1'000; ++i)
     drawn.insert(challenger::random_for_stream());
   CHECK(drawn.size() == 1'000);
-  CHECK(std::all_of(drawn.begin(), drawn.end(), challenger::is_for_stream));
 }

@@ -9,7 +9,6 @@
 #include "base/rng.hpp"
 #include "support/assertions/catch.hpp"
 #include "wire/codec.hpp"
-#include "wire/encryption/challenger.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
 #include "wire/keys.hpp"
@@ -18,11 +17,9 @@
 namespace encryption_test {
 
 using lifering::encryption_mode;
-using lifering::endpoint;
 using lifering::keyring;
 using lifering::base::rng;
 using lifering::wire::bytes_view;
-using lifering::wire::challenger;
 using lifering::wire::codec;
 using lifering::wire::decode_error;
 using lifering::wire::testing::as_received;
@@ -283,7 +280,7 @@ TEST_CASE(
   node receiver(encryption_mode::require, {1});
   swim::packet received;
   bytes out;
-  sender.packet_codec.encode(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
+  sender.packet_codec.encode_frame(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
   REQUIRE(receiver.packet_codec.decode_frame(out, received) == decode_error::none);
   CHECK(receiver.packet_codec.last_receipt().handshake.challenge == 0x1234'5678'9abc'def1);
   CHECK(receiver.packet_codec.last_receipt().handshake.echo == 77);
@@ -301,27 +298,15 @@ TEST_CASE("a stream frame cannot be replayed as a datagram, nor a datagram as a 
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
-  const auto both = [&](const wire::handshake_numbers& numbers, decode_error as_frame,
-                        decode_error as_datagram) {
-    CAPTURE(numbers.challenge, numbers.echo);
-    bytes out;
-    sender.packet_codec.encode(ping_from("a"), out, numbers);
-    CHECK(receiver.packet_codec.decode_frame(out, received) == as_frame);
-    CHECK(receiver.packet_codec.decode(out, received) == as_datagram);
-  };
-  constexpr auto none = decode_error::none;
-  constexpr auto repeated = decode_error::repeated;
-  const challenger issuer;
-  const auto stream = challenger::random_for_stream();
-  const auto datagram = issuer.challenge_for("a", 1, *endpoint::parse("10.0.0.1:7946"), 10);
-  both({stream, 0}, none, repeated);
-  both({0, stream}, none, repeated);
-  both({stream, stream}, none, repeated);
-  both({datagram, 0}, repeated, none);
-  both({0, datagram}, repeated, none);
-  both({datagram, datagram}, repeated, none);
-  both({stream, datagram}, repeated, repeated);
-  both({datagram, stream}, repeated, repeated);
+  const wire::handshake_numbers numbers{GENERATE(0U, 4U, 5U), GENERATE(0U, 6U, 7U)};
+  CAPTURE(numbers.challenge, numbers.echo);
+  bytes datagram, frame;
+  sender.packet_codec.encode(ping_from("a"), datagram, numbers);
+  sender.packet_codec.encode_frame(ping_from("a"), frame, numbers);
+  CHECK(receiver.packet_codec.decode(frame, received) == decode_error::repeated);
+  CHECK(receiver.packet_codec.decode_frame(datagram, received) == decode_error::repeated);
+  CHECK(receiver.packet_codec.decode(datagram, received) == decode_error::none);
+  CHECK(receiver.packet_codec.decode_frame(frame, received) == decode_error::none);
 }
 
 TEST_CASE("encode_within() pads a packet up to the size limit, and never exceeds it",

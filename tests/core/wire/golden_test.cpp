@@ -264,7 +264,7 @@ bytes encrypted_stream() {
   codec packet_codec(cluster, one_key());
   bytes result;
   for (const auto& [name, packet] : packets())
-    packet_codec.encode_frame(packet, result, {0x1111, 0x2223});  // Odd, as those of streams are.
+    packet_codec.encode_frame(packet, result, {0x1111, 0x2223});
   return result;
 }
 

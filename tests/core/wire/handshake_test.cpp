@@ -38,11 +38,21 @@ struct test_member {
     return result;
   }
 
-  std::vector<std::uint8_t> encode(const swim::body& content, const handshake_numbers& numbers) {
+  swim::packet packet_with(const swim::body& content) const {
     auto packet = empty_packet(*machine.self());
     packet.body = content;
+    return packet;
+  }
+
+  std::vector<std::uint8_t> encode(const swim::body& content, const handshake_numbers& numbers) {
     std::vector<std::uint8_t> out;
-    packet_codec.encode(packet, out, numbers);
+    packet_codec.encode(packet_with(content), out, numbers);
+    return out;
+  }
+
+  std::vector<std::uint8_t> frame(const swim::body& content, const handshake_numbers& numbers) {
+    std::vector<std::uint8_t> out;
+    packet_codec.encode_frame(packet_with(content), out, numbers);
     return out;
   }
 
@@ -186,17 +196,17 @@ TEST_CASE("a stream delivers a frame once, and a replay of the whole stream deli
   test_member peer("peer");
   stream_handshake opener(true);
   stream_handshake acceptor(false);
-  const auto first = us.encode({}, opener.begin());
+  const auto first = us.frame({}, opener.begin());
   CHECK(opener.is_waiting());
   REQUIRE(peer.receive(first, acceptor) == step::send_challenge);
   CHECK_FALSE(peer.packet_codec.is_verified("us", 1));
-  REQUIRE(us.receive(peer.encode({}, acceptor.challenge()), opener) == step::established);
+  REQUIRE(us.receive(peer.frame({}, acceptor.challenge()), opener) == step::established);
   CHECK_FALSE(opener.is_waiting());
   CHECK(opener.has_proved_key());
   CHECK_FALSE(acceptor.has_proved_key());
-  CHECK(peer.receive(us.encode({}, opener.echo()), acceptor) == step::ignore);
+  CHECK(peer.receive(us.frame({}, opener.echo()), acceptor) == step::ignore);
   CHECK(acceptor.has_proved_key());
-  const auto frame = us.encode(ping(1), opener.echo());
+  const auto frame = us.frame(ping(1), opener.echo());
   CHECK(peer.receive(frame, acceptor) == step::deliver);
   CHECK(peer.packet_codec.is_verified("us", 1));
   CHECK(peer.receive(frame, acceptor) == step::reject);

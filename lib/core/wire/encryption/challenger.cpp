@@ -2,6 +2,7 @@
 
 #include <sodium.h>
 
+#include <algorithm>
 #include <span>
 
 #include "base/bytes.hpp"
@@ -32,9 +33,7 @@ std::uint64_t challenger::challenge_for(std::string_view name, std::uint64_t epo
   crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(name.data()),
                             name.size());
   crypto_generichash_final(&state, hash.data(), hash.size());
-  std::uint64_t number = base::read_big_endian(std::span(hash).first(8));
-  number -= number % 2;
-  return number == 0 ? 2 : number;
+  return std::max<std::uint64_t>(base::read_big_endian(std::span(hash).first(8)), 1);
 }
 
 bool challenger::is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch,
@@ -47,7 +46,7 @@ std::uint64_t challenger::random_for_stream() {
   LIFERING_CHECK(sodium_init() >= 0);
   std::uint64_t number = 0;
   randombytes_buf(&number, sizeof number);
-  return number | 1;
+  return std::max<std::uint64_t>(number, 1);
 }
 
 }  // namespace lifering::wire

@@ -1,6 +1,5 @@
 // Makes the challenges of the handshake (handshake.hpp), which are numbers that a peer must send
-// back. Challenges for streams are odd and those for datagrams are even, so that a recorded frame
-// can't be replayed as a datagram, or the other way round.
+// back.
 #pragma once
 
 #include <array>
@@ -20,7 +19,7 @@ class challenger {
   challenger(const challenger&) = delete;
   challenger& operator=(const challenger&) = delete;
 
-  /// The challenge for that peer in that time period. It is even, and never 0.
+  /// The challenge for that peer in that time period. It is never 0.
   std::uint64_t challenge_for(std::string_view name, std::uint64_t epoch, const endpoint& address,
                               std::uint64_t period) const;
 
@@ -28,10 +27,8 @@ class challenger {
   bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch,
                const endpoint& address, std::uint64_t period) const;
 
-  /// A random challenge for a stream. It is odd, which tells it from the challenges for datagrams.
+  /// A random challenge for a stream. It is never 0.
   static std::uint64_t random_for_stream();
-
-  static bool is_for_stream(std::uint64_t number) noexcept { return number % 2 == 1; }
 
  private:
   std::array<std::uint8_t, 32> secret_{};  ///< The key of the hash that makes the challenges.
