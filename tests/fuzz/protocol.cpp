@@ -220,9 +220,9 @@ class harness {
     const command_id id{++last_id_};
     const auto phase = static_cast<member_phase>(choose_.below(3));
     // clang-format off
-    switch (choose_.below(13)) {
+    switch (choose_.below(12)) {
       case 0: return handle(port_closed{choose_.address()});
-      case 1: return handle(packet_undecryptable{choose_.address()});
+      case 1: return handle(send_command{id, "", false, "x"});
       case 2: return handle(query_command{id, {"topic", "x"}, 2s});
       case 3: return handle(respond_command{choose_.recent(query_ids_), "x"});
       case 4: return handle(inspect_command{id, host(choose_.below(8))});
@@ -232,7 +232,6 @@ class harness {
       case 8: return handle(force_leave_command{id, choose_.name()});
       case 9: return handle(agree_command{id, 1s});
       case 10: return handle(send_command{id, choose_.name(), choose_.flag(), "x"});
-      case 11: return handle(send_command{id, "", false, "x"});
       default: return handle(update_command{id, {}, phase, {}, {}});
     }
     // clang-format on

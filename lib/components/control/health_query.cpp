@@ -34,17 +34,20 @@ std::vector<endpoint> failing_configured_seeds(const cluster& local) {
 }
 
 /// The addresses at which the other side of a cluster that is split by its encryption key or
-/// transport may be, the latest evidence first. They are those of absent members and of seeds, so
-/// that a stranger can't make the cluster unhealthy. The evidence may be old, and needs
-/// confirmation.
+/// transport may be, the latest evidence first. They are those of absent or suspected members and
+/// of seeds, so that a stranger can't make the cluster unhealthy. The evidence may be old, and
+/// needs confirmation.
 std::vector<endpoint> addresses_of_other_side(const cluster& local) {
-  // A seed is tried again every few minutes, but an absent member that has rejected us is not.
+  // A seed is tried again every few minutes, but an absent member with another transport is not.
   constexpr std::chrono::minutes max_seed_evidence_age{10};
   auto evidence = extension(local).rejections();
   std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
   if (evidence.empty()) return {};
   std::ranges::reverse(evidence);
-  const auto gone = monitor(local).tombstones();
+  auto gone = monitor(local).tombstones();
+  // An isolated member only suspects its peers, and never declares them failed.
+  for (const member& peer : local.members())
+    if (peer.state == member_state::suspect) gone.push_back(peer);
   // A member that is alone already reports why its seeds reject it.
   const auto seeds =
       local.members().size() > 1 ? failing_configured_seeds(local) : std::vector<endpoint>();
@@ -58,7 +61,7 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
       // that has merely got the address doesn't do that. The port of such a process is unknown.
       const bool has_connected =
           each.address.port == 0 && each.address.bytes == absent.address.bytes;
-      if (has_connected || (absent.state == member_state::failed && each.address == absent.address))
+      if (has_connected || (absent.state != member_state::left && each.address == absent.address))
         add(absent.address);
     }
     const bool is_recent = std::chrono::steady_clock::now() - each.time < max_seed_evidence_age;

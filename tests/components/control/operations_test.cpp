@@ -392,6 +392,28 @@ TEST_CASE_METHOD(
   CHECK(eventually_contains('c', R"("well":true)"));
 }
 
+TEST_CASE_METHOD(partitioned_five,
+                 "a mistaken key rotation is reported on both sides until the keys are repaired",
+                 "[operations][long]") {
+  network.heal();
+  REQUIRE(eventually_contains('a', "all 5 members"));
+  const auto switch_key = [this](const std::string& names) {
+    for (const char name : names) {
+      std::ofstream(all.at(name).file) << std::string(64, 'b');
+      all.at(name).keys->reload().or_throw();
+    }
+  };
+  const bool is_alone =
+      GENERATE(false, true);  // Then "a" is isolated, and declares no peer failed.
+  CAPTURE(is_alone);
+  switch_key(is_alone ? "a" : "ab");
+  for (const char name : std::string("ac"))
+    CHECK(eventually_contains(name, "split by an encryption key mismatch"));
+  switch_key("bcde");
+  for (const char name : std::string("ac"))
+    CHECK(eventually_contains(name, "all 5 members"));
+}
+
 TEST_CASE_METHOD(managed_trio,
                  "a mistyped join neither makes the cluster unhealthy nor blocks a key rotation",
                  "[operations][long]") {

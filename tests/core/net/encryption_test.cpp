@@ -2,6 +2,7 @@
 #include <lifering/error.hpp>
 
 #include "net/encrypted_group.hpp"
+#include "support/members/log_recorder.hpp"
 #include "wire/encryption/vouchers.hpp"
 
 namespace lifering::net {
@@ -142,32 +143,34 @@ TEST_CASE("a join with mismatched encryption modes or keys reports the local enc
                                                               std::string(to_string(theirs))));
 }
 
-TEST_CASE("a member whose packets can no longer be decrypted is not immediately declared failed",
+TEST_CASE("members that a mistaken key rotation has split reunite once the keys are repaired",
           "[encryption]") {
+  lifering_test::log_recorder log;
   encrypted_group all;
-  peer& a = all.add_joined(encryption_mode::require);
-  peer& b = all.add_joined(encryption_mode::require);
+  all.configure = [&](driver_options& options) {
+    options.log = base::logger(log.sink(), log_level::warning);
+    options.protocol.timing.tolerated_outage = std::chrono::milliseconds(400);
+  };
+  for (int i = 0; i < 3; ++i)
+    all.add_joined(encryption_mode::require);
+  REQUIRE(all.all_see(3));
+  // The seed would reunite the other two, so it leaves.
+  REQUIRE(all.members[0]->completion(all.members[0]->leave()));
+  all.members.erase(all.members.begin());
   REQUIRE(all.all_see(2));
   REQUIRE(all.run_for_probes(3));
-  // The mistake: each member switches to a key that the other doesn't have.
-  for (std::size_t i = 0; i < 2; ++i) {
-    const auto next = static_cast<std::uint8_t>(10 + i);
-    all.keyrings[i]->add(key_of(next)->to_text().view());
-    all.keyrings[i]->use(key_of(next)->id());
-    all.keyrings[i]->remove(key_of(1)->id());
-  }
-  REQUIRE(all.run_for_probes(20));
-  CHECK(a.driver().count().dropped_cannot_decrypt > 0);
-  CHECK(a.driver().protocol().stats().presumed_acks > 0);
-  CHECK_FALSE(a.has_event(event_kind::failed, "member-1"));
-  CHECK_FALSE(b.has_event(event_kind::failed, "member-0"));
-  // The keys are fixed in time, so no member fails.
-  all.keyrings[0]->add(key_of(11)->to_text().view());
-  all.keyrings[1]->add(key_of(10)->to_text().view());
-  REQUIRE(all.run_for_probes(5));
-  CHECK(all.count_events(event_kind::failed) == 0);
-  CHECK(a.present() == 2);
-  CHECK(b.present() == 2);
+
+  // The mistake: one member switches to a key that the other doesn't have.
+  all.keyrings[1]->add(key_of(2)->to_text().view());
+  all.keyrings[1]->use(key_of(2)->id());
+  all.keyrings[1]->remove(key_of(1)->id());
+  REQUIRE(all.all_see(1));
+  CHECK(log.contains("no encryption key in common with the peer"));
+  all.run_for(std::chrono::seconds(2));  // Each member tries to reconnect, and meets the other key.
+
+  all.keyrings[2]->add(key_of(2)->to_text().view());
+  all.keyrings[2]->use(key_of(2)->id());
+  CHECK(all.all_see(2));
 }
 
 TEST_CASE(

@@ -120,5 +120,22 @@ TEST_CASE(
     CHECK(each->driver().count().dropped_repeated == frames.size());
 }
 
+TEST_CASE("recorded and undecryptable datagrams at most double the time until a member's failure",
+          "[encryption]") {
+  attacked_trio test(GENERATE(false, true));
+  CAPTURE(test.uses_tcp);
+  // As if recorded on their way to other members: acks with numbers that no peer has seen.
+  swim::packet ack = wire::empty_packet(*test.victim);
+  ack.body = swim::ack{1};
+  wire::codec recorded = test.codec_of("test", 1);
+  std::vector<bytes> datagrams(1'000);
+  for (bytes& each : datagrams)
+    recorded.encode(ack, each);
+  datagrams.erase(datagrams.begin(), datagrams.end() - 40);
+  CHECK(test.fails_despite(datagrams, 2 * attacked_trio::failover_time));
+  for (const auto& each : test.all.members)
+    CHECK(each->driver().protocol().stats().dropped_unknown_sequence >= datagrams.size());
+}
+
 }  // namespace
 }  // namespace lifering::net::hung_member_test

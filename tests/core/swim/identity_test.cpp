@@ -69,8 +69,9 @@ TEST_CASE("two clusters do not merge when one reuses the address of the other's 
 TEST_CASE(
     "members stop reconnecting to a dead member's address once another process responds there",
     "[swim][identity]") {
-  const std::error_code difference = GENERATE(
-      std::error_code(), make_error_code(errc::wrong_cluster), make_error_code(errc::wrong_key));
+  const std::error_code difference =
+      GENERATE(std::error_code(), make_error_code(errc::wrong_cluster),
+               make_error_code(errc::wrong_transport));
   const std::size_t size = GENERATE(2u, 7u);
   test_cluster cluster(size);
   cluster.form();

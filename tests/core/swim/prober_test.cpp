@@ -248,19 +248,3 @@ TEST_CASE("a failure is gossiped within milliseconds, not at the next gossip rou
   std::erase_if(tested.datagrams, [&](const auto& each) { return tested.peer_at(each.to) == 9; });
   CHECK(tested.mentions(9, update_kind::failed) == 3);  // gossip_peers
 }
-
-TEST_CASE(
-    "a peer whose packets cannot be decrypted is not suspected until a minute after its last "
-    "readable packet",
-    "[swim]") {
-  fixture tested(1);
-  tested.ping_machine(1, 1);
-  tested.make_all_unresponsive();
-  tested.run_for(1ms);
-  tested.handle(packet_undecryptable{tested.record_of(1)->address});
-  tested.run_for(59s);
-  CHECK(tested.events.empty());
-  tested.handle(packet_undecryptable{tested.record_of(1)->address});
-  tested.run_for(3s);
-  CHECK(tested.state(1) == member_state::suspect);
-}

@@ -33,8 +33,6 @@
 #include <cstdint>
 #include <optional>
 #include <string_view>
-#include <utility>
-#include <vector>
 
 #include "swim/membership/address_rules.hpp"
 #include "swim/membership/candidates.hpp"
@@ -81,16 +79,6 @@ class admission {
   void mark_recipients(std::size_t first, const std::optional<endpoint>& unverified_source);
   /// Whether the member table has this name at this address, in whatever state.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
-
-  /// Notes that a datagram from this address could not be decrypted; see try_presume_ack().
-  void on_undecryptable(const endpoint& from);
-  /// Returns true, and counts an ack, if this member has sent packets that we cannot decrypt. After
-  /// a faulty key rotation a healthy member does that, and the operator needs time to repair the
-  /// keys. Such packets can be forged, so they count only for one minute after the last readable
-  /// one.
-  /// Evidence: the test "a member whose packets can no longer be decrypted is not immediately
-  /// declared failed".
-  bool try_presume_ack(member_index id) noexcept;
 
   /// A peer's member list differs from ours, so it may name members that we don't know yet.
   void on_view_differs() noexcept { view_differed_at_ = shared_.now(); }
@@ -153,9 +141,6 @@ class admission {
   failure_detector& detector_;
   const address_rules& addresses_;
   candidate_list& candidates_;
-  /// The sources of the latest datagrams that we could not decrypt, each with the time of its last
-  /// one.
-  std::vector<std::pair<endpoint, base::time_point>> undecryptable_;
   base::time_point view_differed_at_ = shared_.now();
 
   /// A process that is not our peer and has pinged us, possibly in order to admit us.
@@ -170,8 +155,6 @@ class admission {
   /// A member that a sender names without the right to vouch becomes a candidate only while there
   /// are fewer candidates than this. Otherwise invented members could crowd out real ones.
   static constexpr std::size_t max_third_party = 64;
-  /// The most source addresses that `undecryptable_` remembers.
-  static constexpr std::size_t max_undecryptable = 128;
 };
 
 }  // namespace lifering::swim

@@ -29,10 +29,6 @@ struct stats {
                             "Total number of times a peer responded over TCP but not over UDP."};
   base::counter tcp_blocked{"tcp_blocked",
                             "Total number of times a peer responded over UDP but not over TCP."};
-  /// A peer that responds with another encryption key is still running, so we don't suspect it.
-  base::counter presumed_acks{"presumed_acks",
-                              "Total number of times a probed peer was presumed alive because an "
-                              "undecryptable packet arrived from its address."};
   base::counter nacks_missed{
       "nacks_missed", "Total number of indirect probes that received neither an ack nor a nack."};
   base::counter round_trips{"round_trips", "Total number of ping round-trip time samples."};
