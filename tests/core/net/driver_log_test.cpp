@@ -49,9 +49,17 @@ TEST_CASE("the first log line reports whether traffic is encrypted") {
   CHECK_THAT(log.lines().at(0), Catch::Matchers::ContainsSubstring(expected));
 }
 
-TEST_CASE("listening beyond loopback without an encryption key or an allow list logs one warning") {
+TEST_CASE(
+    "listening beyond loopback without required encryption or an allow list logs one warning with "
+    "the next step") {
   const std::string bind = GENERATE("0.0.0.0:0", "[::]:0", "127.0.0.1:0", "[::1]:0");
-  const std::string protection = GENERATE("none", "empty keyring", "key", "allow list");
+  const auto [protection, next_step] =
+      GENERATE(table<std::string, std::string>({{"none", "Configure an encryption key"},
+                                                {"empty keyring", "Configure an encryption key"},
+                                                {"off", "set the mode to accept"},
+                                                {"accept", "set the mode to require"},
+                                                {"require", ""},
+                                                {"allow list", ""}}));
   CAPTURE(bind, protection);
   asio::io_context context;
   log_recorder log;
@@ -59,15 +67,17 @@ TEST_CASE("listening beyond loopback without an encryption key or an allow list 
   options.log = base::logger(log.sink(), log_level::warning);
   const auto keys = std::make_shared<keyring>();
   if (protection != "none") options.keys = keys;
-  if (protection == "key") keys->add(std::string(64, 'a'));
+  if (const auto mode = parse_encryption_mode(protection)) {
+    keys->add(std::string(64, 'a'));
+    keys->set_mode(*mode);
+  }
   if (protection == "allow list") options.allow = base::allow_list({"0.0.0.0/0", "::/0"});
-  const bool is_exposed =
-      options.bind.is_unspecified() && (protection == "none" || protection == "empty keyring");
+  const bool is_exposed = options.bind.is_unspecified() && !next_step.empty();
   peer logged(context, std::move(options));
   REQUIRE_FALSE(logged.driver().open());
   REQUIRE(log.lines().size() == (is_exposed ? 1 : 0));
   if (is_exposed)
-    CHECK_THAT(log.lines()[0], Catch::Matchers::ContainsSubstring("key") &&
+    CHECK_THAT(log.lines()[0], Catch::Matchers::ContainsSubstring(next_step) &&
                                    Catch::Matchers::ContainsSubstring(logged.address()));
 }
 
