@@ -227,15 +227,18 @@ class Streams(Cluster):
             while data := request.rfile.read1():
                 request.wfile.write(data)
         else:
-            request.send(f"HTTP/1.1 200 OK|Content-Type: text/event-stream|Lifering-Key: {self.members[1].key}|{CHUNKED}|5|hello|")
+            kind = "application/x-ndjson" if request.path == "/marked" else "text/event-stream"
+            mark = "" if request.path == "/unmarked" else f"Lifering-Key: {self.members[1].key}|"
+            request.send(f"HTTP/1.1 200 OK|Content-Type: {kind}|{mark}{CHUNKED}|5|hello|")
             self.released.wait()
             request.send("3|bye|0||")
 
     def test_a_stream_is_cut_off_when_its_key_moves_but_the_response_to_a_write_completes(self):
         first, second = self.start()
         self.script = self.stream
-        moved = [self.begin("GET /", headers, at=member.address) for headers in (UPGRADE, "") for member in self.members]
-        moved.append(self.begin("GET /", key="", at=second.address))
+        kinds = ("GET /", UPGRADE), ("GET /unmarked", ""), ("GET /marked", "")
+        moved = [self.begin(*kind, at=member.address) for kind in kinds for member in self.members]
+        moved += [self.begin(line, key="", at=second.address) for line in ("GET /", "GET /marked")]
         kept, write = self.begin("GET /", UPGRADE, key=first.key, at=second.address), self.begin("POST /")
         for client in *moved, kept, write:
             client.read_until("hello")
@@ -248,6 +251,34 @@ class Streams(Cluster):
         write.read_until("bye|0||")
         second.process.terminate()
         self.assertEqual((kept.rest(), second.process.wait(PATIENCE)), ("", 0))
+
+    def test_a_download_completes_after_its_key_has_moved_and_its_member_has_left(self):
+        def download(request):
+            head, rest = responses[request.path]
+            request.send(f"HTTP/1.1 {head}hello")
+            self.released.wait()
+            request.send(rest)
+
+        _, second = self.start()
+        mark = f"Lifering-Key: {second.key}|"
+        self.script, responses = download, {"/unmarked": (f"200 OK|{CHUNKED}|8|", "bye|0||"),
+                                            "/sized": (f"200 OK|{mark}Content-Length: 8||", "bye"),
+                                            "/error": (f"404 X|{mark}{CHUNKED}|8|", "bye|0||")}
+        clients = [self.begin(f"GET {path}", at=member.address) for path in responses for member in self.members]
+        eventually(lambda: all(client.has_input() for client in clients))
+        second.process.terminate()
+        eventually(lambda: "Left the cluster" in second.log())
+        time.sleep(0.5)  # A wrong cut would happen now.
+        self.released.set()
+        self.assertEqual([client.response()[1] for client in clients], ["hellobye"] * 6)
+
+    def test_a_marked_stream_that_was_forwarded_to_a_paused_owner_is_cut_off_during_the_pause(self):
+        _, second, _ = self.start(3)
+        self.script = self.stream
+        client = self.begin("GET /marked")
+        client.read_until("hello")
+        freeze(second.process, True)
+        self.assertIn(client.rest(), ("", "|"))
 
     def open_websocket(self, **how):
         client = self.begin("GET /", UPGRADE, **how)
@@ -263,6 +294,7 @@ class Streams(Cluster):
         self.script = self.stream
         second.process.send_signal(signal.SIGUSR1)
         cut = [self.begin("GET /", headers, at=second.address, key=key) for headers, key in ((UPGRADE, None), ("", None), ("", ""))]
+        cut += [self.begin("GET /marked", at=second.address, key=key) for key in (None, "")]
         for client in cut:
             client.read_until("hello")
         kept = [self.open_websocket(key="", at=second.address), self.open_websocket(key=third.key)]
