@@ -7,7 +7,8 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from routers import PATIENCE, PATIENT, Cluster, eventually, fetch, main
+from routers import LONGER_THAN_SETTLING, PATIENCE, PATIENT, Cluster, eventually, fetch, main
+from servers import freeze
 
 DEFAULTS = dict.fromkeys(PATIENT)
 Call = collections.namedtuple("Call", "id method status text")
@@ -77,6 +78,42 @@ class Operations(Cluster):
         self.assertEqual((idle.rest(), second.process.poll()), ("", None))
         self.released.set()
         self.assertEqual((write.response(), second.process.wait(PATIENCE)), ((200, "m2"), 0))
+
+
+class LongPolls(Cluster):
+    """The recipe of sharding.md."""
+    POLL = f"GET /poll?id=message&ms={2000 * PATIENCE}"
+
+    def begin_polls(self, count):
+        """Returns a poll through the first member, and one through the owner, whose token has settled."""
+        _, owner, *_ = self.start(count, SERVER="blocking", WORKERS=8)
+        time.sleep(LONGER_THAN_SETTLING)
+        polls = [self.begin(self.POLL, at=member.address) for member in self.members[:2]]
+        eventually(lambda: owner.log().count("A poll has begun") >= 2)
+        return polls
+
+    def test_a_poll_gets_the_next_message_from_the_new_owner(self):
+        polls = self.begin_polls(2)
+        self.members[1].query("/drain", "POST")
+        self.await_ring(self.members[:1])
+        eventually(lambda: self.members[0].log().count("A poll has begun") >= 2)
+        self.assertEqual(self.call("POST /count?id=message"), (200, "m1"))
+        self.assertEqual([each.response() for each in polls], [(200, "m1")] * 2)
+
+    def test_a_poll_ends_if_it_has_missed_a_message_while_its_owner_was_paused(self):
+        forwarded, local = self.begin_polls(3)
+        first, second, third = self.members
+        freeze(second.process, True)
+        self.await_ring([first, third])
+        self.assertEqual(self.call("POST /count?id=message")[0], 200)
+        self.assertIn(forwarded.response()[0], (200, 204))
+        freeze(second.process, False)
+        self.assertIn(local.response()[0], (200, 204))
+
+    def test_a_quiet_poll_does_not_keep_the_member_that_has_forwarded_it_from_exiting(self):
+        forwarded, _ = self.begin_polls(2)
+        self.members[0].process.terminate()
+        self.assertEqual((forwarded.response()[0], self.members[0].process.wait(PATIENCE)), (204, 0))
 
 
 main()

@@ -7,13 +7,12 @@ import signal
 import socket
 import time
 
-from routers import CLIENT_IP, HOST, IS_SANITIZED, MIB, OK, PATIENCE, Cluster, crlf, eventually, fetch, main
+from routers import CLIENT_IP, HOST, IS_SANITIZED, LONGER_THAN_SETTLING, MIB, OK, PATIENCE, Cluster, crlf, eventually, fetch, main
 from servers import freeze
 
 CLOSE = "Connection: close|"
 CHUNKED = "Transfer-Encoding: chunked|"
 UPGRADE = "Connection: Upgrade|Upgrade: websocket|"
-LONGER_THAN_SETTLING = 4  # Seconds.
 
 
 def respond_with_digest(request):

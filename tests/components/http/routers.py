@@ -27,6 +27,7 @@ from proxies import HOST, PATIENCE, Processes, eventually, fetch, skip_without
 MIB = 1 << 20
 OK = "HTTP/1.1 200 OK|Content-Length: 2||ok"
 CLIENT_IP = "127.0.0.99"
+LONGER_THAN_SETTLING = 4  # Seconds.
 IS_SANITIZED = bool(os.environ.get("SANITIZERS"))
 # Unless a test is about them, no timeout may expire on a slow machine.
 PATIENT = {"RESPONSE_TIMEOUT_MS": 2000 * PATIENCE, "HANG_TIMEOUT_MS": 2000 * PATIENCE, "SHUTDOWN_DELAY_MS": 0}
