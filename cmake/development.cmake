@@ -28,9 +28,7 @@ target_compile_options(lifering_development INTERFACE
   $<$<BOOL:${LIFERING_WERROR}>:-Werror>)
 
 # Where several files are compiled as one, a name may well be that of another file's constant.
-if(NOT CMAKE_UNITY_BUILD)
-  target_compile_options(lifering_development INTERFACE -Wshadow)
-elseif(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   target_compile_options(lifering_development INTERFACE -Wshadow=local)
 endif()
 

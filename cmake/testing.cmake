@@ -19,7 +19,8 @@ set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade|state_map")
 # A Catch2 program. OBJECT libraries don't pass their objects on, so LAYERS names each layer that it needs, directly or
 # not; a test of the whole library says LINKS lifering::lifering instead.
 #
-# Optimizing Catch2's macros takes longer than running them, so g++ uses -Og unless the program must be OPTIMIZED.
+# Optimizing Catch2's macros takes longer than running them, so g++ uses -Og unless the program must be OPTIMIZED. A build
+# without optimization keeps its flags, for the debugger.
 function(lifering_test_program target)
   cmake_parse_arguments(PARSE_ARGV 1 arg "OPTIMIZED" "" "SOURCES;LAYERS;LINKS")
   list(TRANSFORM arg_LAYERS PREPEND lifering_)
@@ -29,7 +30,8 @@ function(lifering_test_program target)
   if(LIFERING_PRECOMPILE_HEADERS)
     target_precompile_headers(${target} REUSE_FROM lifering_test_headers)
   endif()
-  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED)
+  string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED AND CMAKE_CXX_FLAGS_${build_type} MATCHES "-O[^0]")
     target_compile_options(${target} PRIVATE -Og)
     # Catch2 names the line of a failure by itself, so only a sanitizer needs tables of lines.
     target_compile_options(${target} PRIVATE $<$<NOT:$<BOOL:${LIFERING_SANITIZE}>>:-g0>)
