@@ -1,11 +1,19 @@
 #!/usr/bin/env bash
-# Checks the syntax of all that the short test run builds, with the compiler and the libraries of with_versions.sh.
+# Checks the syntax of the sources, without generating code.
 #
-#   check_syntax.sh BUILD_DIRECTORY [TARGET...]
+#   check_syntax.sh BUILD_DIRECTORY [TARGET...]     all that the short suite builds; with_versions.sh selects the compiler and libraries
+#   check_syntax.sh --each-file BUILD_DIRECTORY     every source file on its own, as the preset `debug` and clangd compile it
 #
 # The targets that are named are really built first, without optimisation.
 set -euo pipefail
 
+options=(--preset dev -D LIFERING_WERROR=OFF -D LIFERING_BUILD_BENCHMARKS=OFF -D CMAKE_CXX_FLAGS= -D CMAKE_CXX_FLAGS_RELWITHDEBINFO=-O0)
+checked=short_tests
+if [[ $1 == --each-file ]]; then
+  options=(--preset debug -D LIFERING_WERROR=ON -D LIFERING_BUILD_BENCHMARKS=ON)
+  checked=all
+  shift
+fi
 build=$1
 shift
 mkdir -p "$build"
@@ -20,9 +28,8 @@ while [[ $1 != -o ]]; do shift; done
 END
 chmod +x "$build/launcher"
 
-cmake -S "$(dirname "${BASH_SOURCE[0]}")/../.." -B "$build" --preset dev -D LIFERING_WERROR=OFF -D LIFERING_BUILD_BENCHMARKS=OFF \
-  -D CMAKE_CXX_FLAGS= -D CMAKE_CXX_FLAGS_RELWITHDEBINFO=-O0 \
+cmake -S "$(dirname "${BASH_SOURCE[0]}")/../.." -B "$build" "${options[@]}" \
   -D "CMAKE_CXX_COMPILER_LAUNCHER=$build/launcher" -D "CMAKE_CXX_LINKER_LAUNCHER=$build/launcher"
 export CMAKE_BUILD_PARALLEL_LEVEL=${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}
 (($# == 0)) || ONLY_SYNTAX= cmake --build "$build" --target "$@"
-ONLY_SYNTAX=yes cmake --build "$build" --target short_tests -- -k 0
+ONLY_SYNTAX=yes cmake --build "$build" --target "$checked" -- -k 0

@@ -1,4 +1,5 @@
 // evaluate_health(), with synthetic results of health queries.
+#include <lifering/cluster/json.hpp>
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"

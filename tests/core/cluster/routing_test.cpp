@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "cluster/facade_support.hpp"
 #include "cluster/test_hooks.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
@@ -418,7 +419,7 @@ TEST_CASE(
 }
 
 TEST_CASE("pin() and dedicate() fail with any placement other than slots", "[routing]") {
-  auto options = member_options("a");
+  auto options = lifering_test::member_options("a");
   options.placement = lifering::placement_options::classic();
   lifering::cluster member(options);
   const lifering::routing pins(lifering_test::start_serving(member));
