@@ -100,8 +100,8 @@ def restart_quickly(processes, first, second, third):
     restarted.expect("listening on")
     for peer in first, second:
         peer.process.send_signal(signal.SIGCONT)
-    first.expect(f"{third.name} updated (restarted)")
-    assert f"{third.name} failed" not in first.text(), first.text()
+    first.expect(f"{third.name} failed")
+    eventually(lambda: f"{third.name} joined" in first.text().partition(f"{third.name} failed")[2], first.text)
     return restarted
 
 

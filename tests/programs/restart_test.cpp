@@ -32,15 +32,9 @@ words addresses_of(const agents& all) {
   return result;
 }
 
-/// With the lan profile no failure is detected faster than this: a quarter of the shortest
-/// suspicion, when the host reports that the port is closed.
-constexpr std::chrono::milliseconds min_detection{250};
-
 /// Waits until the agent has seen the second epoch of a member.
 void await_restart_seen(agent& reporter, const std::string& name) {
-  eventually([&] {
-    return reporter.count_events("updated", name) + reporter.count_events("joined", name) >= 2;
-  });
+  eventually([&] { return reporter.count_events("joined", name) >= 2; });
 }
 
 /// Checks that the agent's events about a member are one of these sequences.
@@ -52,27 +46,24 @@ void check_events_are_one_of(agent& reporter, const std::string& name,
   CHECK(std::ranges::find(sequences, events) != sequences.end());
 }
 
-const words one_update{"joined", "updated"};
 const words one_return{"joined", "failed", "joined"};
 
-/// Checks the events about a member that was killed and restarted: one update, or, if the restart
-/// took long enough to be detected, one failure and a second join.
-void check_restart_events(agent& reporter, const std::string& name, process::clock::duration took) {
-  if (took < min_detection) return check_events_are_one_of(reporter, name, {one_update});
-  check_events_are_one_of(reporter, name, {one_update, one_return});
+/// Checks the events about a member that was killed and restarted.
+void check_restart_events(agent& reporter, const std::string& name) {
+  check_events_are_one_of(reporter, name, {one_return});
 }
 
 /// Like check_restart_events(), for a reporter that restarted too and may have missed the old
 /// epoch.
 void check_events_after_both_restarted(agent& reporter, const std::string& name) {
-  check_events_are_one_of(reporter, name, {{"joined"}, one_update, one_return});
+  check_events_are_one_of(reporter, name, {{"joined"}, one_return});
 }
 
 }  // namespace
 
 TEST_CASE(
-    "a member that restarts before its failure is detected is reported as updated, even on a new "
-    "port",
+    "a member that restarts before its failure is detected is reported as failed and joined, "
+    "even on a new port",
     "[restart]") {
   const bool same_port = GENERATE(true, false);
   const auto time_until_all_know = [same_port] {
@@ -80,7 +71,6 @@ TEST_CASE(
     const auto fingerprint = all[0]->fingerprint();
     const auto bind = same_port ? all[2]->address() : any_port();
     const double first_epoch = all[0]->epochs().at("n2");
-    const auto begin = process::clock::now();
     all[2]->kill();
     all[2] = start_agent("n2", {all[0]->address()}, bind, {"--profile", "lan"});
     const auto ready = process::clock::now();
@@ -93,22 +83,20 @@ TEST_CASE(
     CHECK(all[0]->epochs().at("n2") > first_epoch);
     sleep_for(std::chrono::seconds(4));  // The old epoch's failure would be found in this time.
     for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
-      check_restart_events(*all[each], "n2", known - begin);
+      check_restart_events(*all[each], "n2");
     check_only_joins(all, {"n2"});
     return known - ready;
   };
   CHECK(best_time_is_below(std::chrono::seconds(2), time_until_all_know));
 }
 
-TEST_CASE("a rolling restart reports each member as updated, or as left and then joined",
+TEST_CASE("a rolling restart reports each member as failed or left, and then as joined",
           "[restart][long]") {
   const words lan{"--profile", "lan"};
   const bool leaves = GENERATE(true, false);
   auto all = form_cluster(6, lan);
   const auto fingerprint = all[0]->fingerprint();
-  std::vector<process::clock::duration> took;
   for (std::size_t i = 0; i < all.size(); ++i) {
-    const auto begin = process::clock::now();
     const auto address = all[i]->address();
     const auto name = all[i]->name();
     auto seeds = addresses_of(all);
@@ -120,7 +108,6 @@ TEST_CASE("a rolling restart reports each member as updated, or as left and then
     }
     all[i] = start_agent(name, seeds, address, lan);
     await_agreement(all, all.size());
-    took.push_back(process::clock::now() - begin);
   }
   CHECK(all[0]->fingerprint() == fingerprint);
   sleep_for(std::chrono::seconds(3));
@@ -135,7 +122,7 @@ TEST_CASE("a rolling restart reports each member as updated, or as left and then
       } else if (leaves) {
         CHECK(all[other]->changes_of(name) == words{"joined", "updated", "left", "joined"});
       } else {
-        check_restart_events(*all[other], name, took[i]);
+        check_restart_events(*all[other], name);
       }
     }
     CHECK(all[i]->changes_of(all[i]->name()) == words{});

@@ -54,7 +54,6 @@ void to_json(Json& object, const event& change) {
   if (const auto* about = std::get_if<member_event>(&change)) {
     set_header(*about, to_string(about->kind));
     object["member"] = about->subject;
-    if (about->restarted) object["restarted"] = true;
     if (about->merged > 0) object["merged"] = about->merged;
   } else if (const auto* ring = std::get_if<ring_event>(&change)) {
     set_header(*ring, "ring");

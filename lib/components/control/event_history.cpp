@@ -36,12 +36,13 @@ event_history::event_history(cluster& member)
 
 void event_history::record(const event& change) {
   json object = change;
+  if (object["number"] == 0) return;  // It has happened before this history began.
   const base::unique_lock lock(mutex_);
   if (const auto* about = std::get_if<member_event>(&change)) {
     member_record& known = members_[about->subject.name];
     const auto old_hashes = std::exchange(known.field_hashes, hash_fields(about->subject));
     const bool is_update = about->kind == event_kind::updated;
-    if (!is_update || about->restarted) known.changed_at = about->time;
+    if (!is_update) known.changed_at = about->time;
     for (std::size_t i = 0; is_update && i < old_hashes.size(); ++i)
       if (old_hashes[i] != known.field_hashes[i]) object["changed"].push_back(changeable_fields[i]);
   }

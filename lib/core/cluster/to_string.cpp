@@ -75,7 +75,7 @@ std::string to_string(const member_update& change) {
 
 std::string to_string(const member_event& change) {
   return fields("event", change.kind, "name", change.subject.name, "address",
-                change.subject.address, "restarted", change.restarted);
+                change.subject.address);
 }
 
 std::string to_string(const ring_event& change) {

@@ -35,7 +35,6 @@ std::string event_text(const json& event) {
       line << " (state in memory may be reloaded)";
   } else if (const json member = event.value("member", json()); member.is_object()) {
     line << member.value("name", "") << " at " << member.value("address", "");
-    if (event.value("restarted", false)) line << ", restarted";
     for (const std::string& field : event.value("changed", std::vector<std::string>()))
       line << ", " << field << ' '
            << programs::json_text(member.contains(field) ? member.at(field) : "changed");

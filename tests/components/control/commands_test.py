@@ -201,8 +201,8 @@ class Views(Case):
         b = {"name": "b", "address": "h:1", "weight": 2}
         events = {"ring         ab, 25.0% of the keys moved": {"event": "ring", "fingerprint": "ab", "moved": 0.25},
                   "joined       b at h:1": {"event": "joined", "member": b},
-                  'updated      b at h:1, restarted, weight 2, claims "changed"':
-                      {"event": "updated", "member": b, "restarted": True, "changed": ["weight", "claims"]},
+                  'updated      b at h:1, weight 2, claims "changed"':
+                      {"event": "updated", "member": b, "changed": ["weight", "claims"]},
                   "connectivity alone": {"event": "connectivity", "connectivity": "alone"},
                   "end          left": {"event": "end", "cause": "left"},
                   "readiness    draining": {"event": "readiness", "reason": "draining"},

@@ -250,9 +250,8 @@ TEST_CASE("members and each kind of event are serialized with the expected JSON 
         R"("services":{"db":"d"},"version":"v"})");
   const std::chrono::system_clock::time_point time(1500ms);
   const std::pair<event, std::string> rows[] = {
-      {member_event{event_kind::declared_failed, 7, time, 0, subject, true},
-       R"("declared_failed","t":1.5,"member":)" + control::serialize(subject) +
-           R"(,"restarted":true)"},
+      {member_event{event_kind::declared_failed, 7, time, 0, subject},
+       R"("declared_failed","t":1.5,"member":)" + control::serialize(subject)},
       {ring_event{7, time, 1, 0xab, 3, 0.25},
        R"("ring","t":1.5,"version":1,"fingerprint":"00000000000000ab","members":3,"moved":0.25,)"
        R"("before":")" +

@@ -104,7 +104,7 @@ const std::map<std::size_t, json>& agent::member_events() {
     const bool begins_to_serve =
         !is_suspicion(event["event"].text()) &&
         std::exchange(phases_[event["member"]["name"].text()], phase) == "joining" &&
-        phase == "serving" && event["event"].text() == "updated" && !event.has("restarted");
+        phase == "serving" && event["event"].text() == "updated";
     if (!begins_to_serve) member_events_.emplace(parsed_lines_, event);
   }
   return member_events_;

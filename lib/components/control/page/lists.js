@@ -73,8 +73,7 @@ function showServices(metrics) {
     [...groupBy(all, m => Object.keys(m.labels).join()).values()].map(cells => tableOf(section, cells))]));
 }
 
-function describeEvent({ event, member, restarted, changed = [] }) {
-  if (restarted) return 'restarted';
+function describeEvent({ event, member, changed = [] }) {
   const changes = { phase: `started ${member.phase}`, weight: `changed weight to ${member.weight}`,
     service: 'changed its service address', services: 'changed its named services', meta: 'changed its metadata',
     claims: 'changed its pinned keys or assigned segments' };

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <tuple>
 #include <variant>
+#include <vector>
 
 #include "cluster/lifecycle/present_members.hpp"
 #include "swim/values/record.hpp"
@@ -59,7 +60,12 @@ class event_queue {
   void push(ring_event change);
   void push(own_event change);
 
+  /// Removes the first event. A quick restart comes out as two: `failed`, and then `joined`.
   std::optional<event> pop();
+
+  /// What a new listener must know of the events that pop() has returned: `joined` for each present
+  /// peer and the last readiness_event, all with the number 0, and then the end_event.
+  std::vector<event> replay() const;
 
   void set_max_events(std::size_t count) noexcept { max_events_ = count; }  ///< For tests.
 
@@ -84,6 +90,12 @@ class event_queue {
   void insert(position before, entry value);
   /// Removes the event at that position from the queue, and returns it.
   entry take(position at);
+  void track_presence(const member_change& change);
+
+  struct last_change {
+    std::chrono::system_clock::time_point time;
+    swim::record_ptr record;
+  };
 
   std::size_t max_events_;
   const std::size_t max_ring_bytes_;
@@ -91,6 +103,10 @@ class event_queue {
   /// For each merge_key, the newest queued event with that key. The key's string_view points into
   /// that event.
   std::map<merge_key, position> last_entry_by_key_;
+  /// The peers of replay(), by name. The key points into the record.
+  std::map<std::string_view, last_change> present_;
+  std::optional<readiness_event> readiness_;  ///< For replay().
+  std::optional<end_event> end_;              ///< For replay().
   /// The memory that the rings in the queued ring events take.
   std::size_t ring_bytes_ = 0;
   /// The sequence number of the last event that pop() has numbered.

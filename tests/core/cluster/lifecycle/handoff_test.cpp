@@ -279,7 +279,7 @@ TEST_CASE(
   CHECK(stat(first, "declared_failed") == 0);
 }
 
-TEST_CASE("a peer's restart is reported by an event and by the ring diff, although no key moves",
+TEST_CASE("a peer's restart is reported by events and by the ring diff, although no key moves",
           "[handoff]") {
   event_recorder seen;
   auto options = never_failing_options("a");
@@ -292,10 +292,11 @@ TEST_CASE("a peer's restart is reported by an event and by the ring diff, althou
   old_process.freeze();
   cluster new_process(member_options("b"));
   start_serving(new_process).join(seeds_of(first)).or_throw();
-  REQUIRE(seen.has(event_kind::updated, "b"));
+  REQUIRE(seen.has(event_kind::failed, "b"));
   first.stop();
-  CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
-                           &lifering::member_event::restarted) == 1);
+  const auto events = seen.all_of<lifering::member_event>();
+  CHECK(std::ranges::count(events, event_kind::failed, &lifering::member_event::kind) == 1);
+  CHECK(std::ranges::count(events, event_kind::joined, &lifering::member_event::kind) == 2);
   const auto change = std::ranges::max(seen.all_of<ring_event>(), {}, &ring_event::version);
   const auto difference = diff(change.before, change.after);
   CHECK(difference.moved() == 0);

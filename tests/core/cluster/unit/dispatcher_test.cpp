@@ -32,6 +32,7 @@ struct dispatcher_fixture {
   void push_event(const std::string& name, event_kind kind = event_kind::joined) {
     lifering::swim::record_fields fields;
     fields.name = name;
+    if (kind == event_kind::failed) fields.state = lifering::member_state::failed;
     std::vector<detail::member_change> changes;
     changes.push_back({kind, {}, {}, lifering::swim::make_record(fields)});
     dispatcher->push(std::move(changes));
@@ -117,6 +118,34 @@ TEST_CASE("the dispatcher rejects messages if it has no message listener", "[dis
   test.run();
   CHECK(test.calls.empty());
   CHECK(test.dispatcher->count().messages_dropped == 1);
+}
+
+TEST_CASE("a new listener gets exactly one joined for each present peer, whenever it is added",
+          "[dispatcher]") {
+  dispatcher_fixture test;
+  std::map<std::string, int> presence;
+  const auto add_listener = [&] {
+    test.dispatcher->add_listener<lifering::event>([&](const lifering::event& value) {
+      const auto& change = std::get<lifering::member_event>(value);
+      if (change.kind == event_kind::updated) return;
+      const int count = presence[change.subject.name] += change.kind == event_kind::joined ? 1 : -1;
+      CHECK((count == 0 || count == 1));
+      if (count == 0) presence.erase(change.subject.name);
+    });
+  };
+  // Another listener adds it, while an event is being delivered.
+  int remaining = GENERATE(range(1, 7));
+  test.dispatcher->add_listener<lifering::event>([&](const lifering::event&) {
+    if (--remaining == 0) add_listener();
+  });
+  test.push_event("self", event_kind::updated);
+  for (const auto* each : {"a", "b", "c"})
+    test.push_event(each);
+  test.push_event("b", event_kind::failed);
+  test.push_event("c", event_kind::updated);
+  test.run();
+  CHECK(presence == std::map<std::string, int>{{"a", 1}, {"c", 1}});
+  CHECK(test.calls.size() == 6);  // An earlier listener gets nothing twice.
 }
 
 TEST_CASE("a closed dispatcher calls no listener", "[dispatcher]") {

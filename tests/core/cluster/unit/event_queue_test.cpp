@@ -111,17 +111,20 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     const auto all = drain_members(queue);
     CHECK(all.back().kind == event_kind::updated);
     CHECK(all.back().subject.state == member_state::alive);
-    CHECK_FALSE(all.back().restarted);
   }
-  SECTION("failed and joined merge into updated") {
+  SECTION("a restart is still reported as failed and joined") {
     queue.push(failed("known"));
     member_change back = joined("known");
     back.after = make("known", member_state::alive, 2);
     queue.push(back);
     const auto all = drain_members(queue);
-    CHECK(all.back().kind == event_kind::updated);
+    const member_event& ended = all.at(all.size() - 2);
+    CHECK(ended.kind == event_kind::failed);
+    CHECK(ended.subject.epoch == 1);
+    CHECK(ended.subject.state == member_state::failed);
+    CHECK(all.back().kind == event_kind::joined);
     CHECK(all.back().subject.epoch == 2);
-    CHECK(all.back().restarted);
+    CHECK(all.back().number == ended.number + 1);
   }
   SECTION("a process that has only raised its epoch has not restarted") {
     queue.push(failed("known"));
@@ -129,7 +132,7 @@ TEST_CASE("a full queue merges the events of one member into their net change", 
     back.after =
         make("known", member_state::alive, lifering::swim::make_epoch(7, back.after->epoch));
     queue.push(back);
-    CHECK_FALSE(drain_members(queue).back().restarted);
+    CHECK(drain_members(queue).back().kind == event_kind::recovered);
   }
   SECTION("rings are merged and their moved shares added up") {
     queue.push(ring(1, 0.5));
@@ -173,7 +176,7 @@ TEST_CASE("the kind of a merged member event reflects the change from the first 
   CHECK(kind_of(member_state::alive, member_state::suspect) == event_kind::suspected);
   CHECK(kind_of(member_state::suspect, member_state::suspect) == event_kind::updated);
   CHECK(kind_of(member_state::suspect, member_state::alive) == event_kind::recovered);
-  CHECK(kind_of(member_state::suspect, member_state::alive, 2) == event_kind::updated);
+  CHECK(kind_of(member_state::suspect, member_state::alive, 2) == event_kind::joined);
 }
 
 TEST_CASE("an application that reads events too slowly still ends up with the correct member list",
