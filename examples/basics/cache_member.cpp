@@ -35,7 +35,7 @@ int main(int argc, char** argv) try {
   // counts the loads, so this program has long timeouts, and waits for all of its peers.
   lifering::cache_node caches(cluster, {.peer_timeout = 10s, .lease = 3s});
   lifering::cache values(caches, "values", query_database);
-  cluster.serve_when_joined().or_throw();
+  cluster.start().or_throw();
   while (caches.stats().nodes < seeds.size())
     std::this_thread::sleep_for(10ms);
   caches.wait_balanced(1min).or_throw();

@@ -25,9 +25,9 @@ int main() {
   lifering::cluster a(with_key(network.options("a"), key));
   lifering::cluster b(with_key(network.options("b"), key));
   lifering::cluster intruder(with_key(network.options("intruder"), new_key()));
-  a.serve_when_joined().or_throw();
+  a.start().or_throw();
 
-  std::cout << "b was " << (b.serve_when_joined() ? "admitted" : "rejected") << '\n';
-  const auto attempt = intruder.serve_when_joined();
+  std::cout << "b was " << (b.start() ? "admitted" : "rejected") << '\n';
+  const auto attempt = intruder.start();
   std::cout << "the intruder was " << (attempt ? "admitted" : "rejected") << '\n';
 }

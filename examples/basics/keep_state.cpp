@@ -63,8 +63,8 @@ int main() {
   database db;
   bank at_a{a, db};
   bank at_b{b, db};
-  a.serve_when_joined().or_throw();
-  b.serve_when_joined().or_throw();
+  a.start().or_throw();
+  b.start().or_throw();
   if (!lifering::testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }))
     return 1;
 

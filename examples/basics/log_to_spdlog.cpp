@@ -24,6 +24,6 @@ int main() {
   options.level = lifering::log_level::info;
   options.log = log_to(logger);
   lifering::cluster cluster(options);
-  cluster.start().serve();
+  cluster.start().or_throw();
   cluster.leave().or_throw();
 }

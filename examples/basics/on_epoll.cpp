@@ -78,7 +78,7 @@ int main() {
     });
   });
   lifering::ownership tenants(cluster, lifering::file_lease_store("leases"), {});
-  cluster.serve_when_joined([](const lifering::result<>& serving) {
+  cluster.start([](const lifering::result<>& serving) {
     if (!serving) std::cerr << "Not serving: " << serving.message() << '\n';
   });
 

@@ -19,7 +19,7 @@ class dht_member {
       const auto found = table_.find(query.payload);
       query.respond(found == table_.end() ? "not found" : found->second).or_throw();
     });
-    cluster_.serve_when_joined().or_throw();
+    cluster_.start().or_throw();
   }
 
   std::size_t member_count() const { return cluster_.ring().size(); }

@@ -21,7 +21,7 @@ int main() {
     options.control = "/tmp/shop-" + std::to_string(::getpid()) + name + ".sock";
     options.control_read_token = read_token;
     members.try_emplace(name, options);
-    members.at(name).serve_when_joined().or_throw();
+    members.at(name).start().or_throw();
     control_addresses.push_back(options.control.text());
   }
   // The client will download the ring from one member, so wait until each knows all three.

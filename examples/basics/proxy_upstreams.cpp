@@ -151,7 +151,7 @@ int main(int argc, char** argv) try {
     std::cout << servers.size() << " servers" << std::endl;
   });
   // This program handles no signals and can't be drained, so an error is a rejection.
-  cluster.serve_when_joined().or_throw();
+  cluster.start().or_throw();
 
   std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message() << '\n';

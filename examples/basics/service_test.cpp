@@ -12,7 +12,7 @@
 class shop {
  public:
   explicit shop(const lifering::options& options) : cluster_(options) {
-    cluster_.serve_when_joined().or_throw();
+    cluster_.start().or_throw();
   }
 
   // The name of the member that handles this customer, or "" if there is none.

@@ -31,12 +31,13 @@ struct profile_service {
 
 int main() {
   lifering::cluster a({.name = "a", .cluster = "shop", .bind = "127.0.0.1:0"});
-  const std::vector<std::string> seeds{a.start().self().address.to_string()};
+  a.start().or_throw();
+  const std::vector<std::string> seeds{a.self().address.to_string()};
   lifering::cluster b({.name = "b", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
   lifering::cluster c({.name = "c", .cluster = "shop", .bind = "127.0.0.1:0", .seeds = seeds});
   profile_service services[]{{a}, {b}, {c}};
   for (profile_service& each : services)
-    each.cluster.serve_when_joined().or_throw();
+    each.cluster.start().or_throw();
 
   // A real service need not wait. This program does, so that it counts in a stable cluster.
   for (profile_service& each : services) {

@@ -52,7 +52,7 @@ int main() {
   std::deque<service> all;
   for (const std::string zone : {"east", "west"}) {
     for (const char* number : {"-1", "-2", "-3"})
-      all.emplace_back(network, zone + number, zone).cluster.serve_when_joined().or_throw();
+      all.emplace_back(network, zone + number, zone).cluster.start().or_throw();
   }
   // A real service need not wait. This program does, so that it counts in a stable cluster.
   for (service& each : all) {

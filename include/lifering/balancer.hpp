@@ -43,6 +43,7 @@ struct balancer_options {
   /// it only if any of several members can serve a tenant's requests. A tenant is spread over just
   /// enough members that each member's part is below a third of a typical member's load.
   /// lifering::state_map requires 1, because an owner doesn't notice other members' writes.
+  /// HAProxy, nginx and ring_client spread the requests, but the HTTP and gRPC routers don't.
   std::uint32_t max_width = 1;
 
   /// A member offloads tenants when its load exceeds a typical member's by this fraction, 0.02 to
@@ -76,7 +77,7 @@ struct balancer_options {
 /// returns a guard.
 class LIFERING_API balancer {
  public:
-  /// Starts the member, and begins to balance. Throws as cluster::start() does;
+  /// Opens the gossip port, and begins to balance. Throws as cluster::start() does;
   /// errc::invalid_option; or invalid_placement unless the cluster's placement is `slots`.
   explicit balancer(cluster& member, balancer_options options = {});
 

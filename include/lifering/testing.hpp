@@ -3,7 +3,7 @@
 //     using lifering::testing::eventually;
 //     lifering::testing::network network;
 //     lifering::cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
-//     for (auto* member : {&a, &b, &c}) member->start().serve();
+//     for (auto* member : {&a, &b, &c}) member->start().or_throw();
 //     assert(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
 //
 //     network.partition({"c"});

@@ -87,7 +87,7 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
   auto joined =
       lifering::async_join(start_serving(second), seeds_of(start_serving(first)), asio::use_future);
   CHECK(joined.get());
-  CHECK(lifering::async_serve_when_joined(second, asio::use_future).get());
+  CHECK(lifering::async_start(second, asio::use_future).get());
   CHECK(lifering::async_await_agreement(second, patience, asio::use_future).get());
   CHECK(lifering::async_broadcast(second, "to all", asio::use_future).get());
   auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
@@ -100,8 +100,7 @@ TEST_CASE("each operation of a member accepts use_future as its completion token
 TEST_CASE("async_join() returns usage errors and network errors in its result instead of throwing",
           "[async]") {
   cluster member(member_options("a"));
-  CHECK(lifering::async_join(member, {}, asio::use_future).get().error() == errc::not_started);
-  member.start().serve();
+  member.serve();
   CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error() ==
         errc::invalid_seed);
   const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
@@ -112,7 +111,7 @@ TEST_CASE("async_join() returns usage errors and network errors in its result in
 TEST_CASE("a callback may be move-only, and runs on its associated executor", "[async]") {
   asio::io_context loop;
   cluster member(member_options("a"));
-  member.start().serve();
+  member.serve();
   auto move_only = std::make_unique<int>(7);
   bool called = false;
   lifering::async_join(
@@ -185,7 +184,7 @@ TEST_CASE(
 
 TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
   cluster member(member_options("a"));
-  member.start().serve();
+  member.serve();
   const auto wait_for_peer = [&](auto&& done) {
     return monitor(member).wait_for(2, 1h, std::move(done));
   };
@@ -204,7 +203,7 @@ TEST_CASE("destroying an io_context destroys its pending handlers", "[async]") {
 
 TEST_CASE("an io_context may be destroyed while calls are completing", "[async]") {
   cluster member(member_options("a"));
-  member.start().serve();
+  member.serve();
   const auto resource = std::make_shared<int>();
   for (int round = 0; round < 200; ++round) {
     asio::io_context loop;
@@ -316,7 +315,7 @@ TEST_CASE("a cancellation signal cancels a pending join immediately", "[async]")
   unresponsive_seed seed;
   asio::io_context loop;
   cluster member(member_options("a"));
-  member.start().serve();
+  member.serve();
   asio::cancellation_signal signal;
   std::error_code result;
   lifering::async_join(
@@ -359,8 +358,8 @@ TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
   asio::io_context context;
   cluster first(member_options("a"));
   cluster second(member_options("b"));
-  first.start().serve();
-  second.start().serve();
+  first.serve();
+  second.serve();
   bool has_left = false;
   asio::co_spawn(
       context,

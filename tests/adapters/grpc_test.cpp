@@ -252,7 +252,7 @@ struct node {
         router(cluster, grpc::InsecureChannelCredentials(), given.router),
         app{cluster.name(), router},
         port(fixed_port) {
-    cluster.start().serve();
+    cluster.serve();
     if (given.leases) {
       app.keys = &keys.emplace(cluster, given.leases, lifering::ownership_handlers{},
                                lifering::ownership_options{.release_timeout = 1s});

@@ -30,8 +30,8 @@ using std::chrono::milliseconds;
 /// until recover().
 struct stalled_service {
   stalled_service() {
-    a.start().serve();
-    lifering_test::start_serving(b).join().or_throw();
+    a.serve();
+    lifering::monitor(lifering_test::start_serving(b)).join().or_throw();
     b.await_agreement(1min).or_throw();
     events = handler({"GET", "/events"});
     events.more(0ms);
@@ -49,7 +49,7 @@ struct stalled_service {
     recovery.set_value();
     network.heal();
     store->start();
-    late.start().serve();
+    lifering::detail::open_port(late);
   }
 
   options options_of(const std::string& name) {
@@ -113,7 +113,7 @@ TEST_CASE("a call with an expired timeout fails without waiting") {
     CHECK(routing(service.a).unpin("other key", timeout));  // This needs no peer.
     const result<> balanced = service.node->wait_balanced(timeout);
     CHECK((balanced || balanced.error() == std::errc::timed_out));
-    CHECK(service.b.join({"10.9.9.9"}, timeout).error() == std::errc::timed_out);
+    CHECK(lifering::monitor(service.b).join({"10.9.9.9"}, timeout).error() == std::errc::timed_out);
   }
   CHECK(service.b.leave(milliseconds::min()).error() == std::errc::timed_out);
   service.recover();
@@ -136,7 +136,7 @@ TEST_CASE("a call with an unlimited timeout waits until it succeeds") {
     CHECK(succeeded.get());
   }
   CHECK(routing(service.a).unpin("key", unlimited));
-  CHECK(service.late.join({}, unlimited));
+  CHECK(lifering::monitor(service.late).join({}, unlimited));
   CHECK(service.b.leave(unlimited));
   const auto terminate = [] { return ::kill(::getpid(), SIGTERM) == 0; };
   CHECK(service.late.run({.leave_timeout = unlimited, .is_healthy = terminate}) == 0);
@@ -149,7 +149,7 @@ TEST_CASE("the event stream waits for the next event with an unlimited timeout")
   const control::response events = handler({"GET", "/events"});
   auto next = std::async(std::launch::async, events.more, milliseconds::max());
   CHECK(next.wait_for(100ms) == std::future_status::timeout);
-  member.start().serve();
+  member.serve();
   CHECK_FALSE(next.get().empty());
 }
 

@@ -37,7 +37,7 @@ int main(int argc, char** argv) {
   members all;
   while (all.size() < size) {
     options.name = "member-" + std::to_string(all.size());
-    all.emplace_back(options).start().serve_when_joined().or_throw();
+    all.emplace_back(options).start().or_throw();
     options.seeds = {all.front().self().address.to_string()};
   }
   all.front().await_agreement(1min).or_throw();

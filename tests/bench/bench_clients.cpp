@@ -75,7 +75,7 @@ void expect(const std::function<bool()>& condition) {
 void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   std::list<lifering::cluster> members;
   for (std::size_t i = 1; i < member_count; ++i)
-    members.emplace_back(member_options(i)).start().serve();
+    members.emplace_back(member_options(i)).serve();
   auto& changing = members.back();
   std::list<lifering::ring_client> clients;
   for (std::size_t i = 0; i < client_count; ++i)
@@ -158,7 +158,7 @@ int main(int argc, char** argv) {
     auto options = member_options(0);
     options.control = control;
     lifering::cluster member(options);
-    member.start().serve();
+    member.serve();
     char nothing = 0;
     return static_cast<int>(::read(lifeline[0], &nothing, 1));
   }

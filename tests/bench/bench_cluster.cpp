@@ -208,7 +208,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     one.cluster = threads_.make_member(options);
     one.cluster->on_event(
         [events = one.events.get()](const lifering::event& e) { events->note(e); });
-    one.cluster->start().serve();
+    one.cluster->serve();
   }
 }
 
@@ -222,8 +222,8 @@ bool testbed::join() {
   const double used = cpu_seconds();
   const std::string seed = "127.0.0.1:" + std::to_string(plan_.port);
   for (std::size_t i = 1; i < members_.size(); ++i) {
-    members_[i].cluster->join({seed}, std::chrono::seconds(plan_.limit),
-                              [](const lifering::result<>&) {});
+    lifering::monitor(*members_[i].cluster)
+        .join({seed}, std::chrono::seconds(plan_.limit), [](const lifering::result<>&) {});
   }
   const double issued = seconds_since(since);
   const auto complete = [&] {

@@ -25,9 +25,9 @@ void erase_on_owner(benchmark::State& state) {
   std::int64_t pending = 0, failures = 0;
 
   lifering::cluster owner(options_of("owner"));
-  owner.start().serve();
+  owner.serve();
   lifering::cluster caller(options_of("caller", {to_string(owner.self().address)}));
-  caller.start();  // It doesn't serve, so every key is remote.
+  lifering::detail::open_port(caller);  // It doesn't serve, so every key is remote.
   while (!caller.owner("key"))
     std::this_thread::sleep_for(10ms);
   lifering::state_map<int> on_owner(owner, {.name = "carts"}), on_caller(caller, {.name = "carts"});

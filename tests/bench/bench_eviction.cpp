@@ -41,7 +41,7 @@ struct replay_result {
 replay_result replay(const trace& keys, std::size_t memory) {
   lifering::testing::network network;
   lifering::cluster member(network.options("bench"));
-  member.start().serve();
+  member.serve();
   // With long timeouts, a busy machine causes no additional loads.
   lifering::cache_node node(member, {.memory = memory, .peer_timeout = 1min, .lease = 15s});
   const auto load = [](const std::string&) { return std::string(value_size, 'v'); };

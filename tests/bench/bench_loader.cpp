@@ -78,7 +78,7 @@ int main(int argc, char** argv) {
                             .bind = address(argument(1)),
                             .level = lifering::log_level::error};
   lifering::cluster cluster(options);
-  cluster.start();
+  lifering::detail::open_port(cluster);
   if (argc != 6) cluster.serve();
   lifering::cache_node caches(
       cluster, {.memory = argument(3) << 20, .replicas = static_cast<unsigned>(argument(4))});
@@ -97,7 +97,8 @@ int main(int argc, char** argv) {
   std::vector<std::string> keys;
   for (std::string command; std::cin >> command;) {
     if (command == "settle") {
-      if (argument(2) > 1) cluster.join({address((argument(1) + 1) % argument(2))}, 30s).or_throw();
+      if (argument(2) > 1)
+        lifering::monitor(cluster).join({address((argument(1) + 1) % argument(2))}, 30s).or_throw();
       while (caches.stats().nodes < argument(2))
         std::this_thread::sleep_for(10ms);
       caches.wait_balanced(30s).or_throw();

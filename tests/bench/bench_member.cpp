@@ -308,7 +308,7 @@ int main(int argc, char** argv) {
   cluster member(settings);
   member.on_event([](const event&) {});
   const auto began = steady::now();
-  for (member.start().serve(); member.ring().size() != size;)
+  for (member.serve(); member.ring().size() != size;)
     rest();
   std::printf("%zu members in the ring after %.2f s\n", size, seconds_since(began));
   others->run(1500ms);

@@ -32,8 +32,7 @@ using std::chrono::steady_clock;
 struct group {
   struct instance {
     instance(group& of, const std::string& name, const lifering::ownership_handlers& handlers)
-        : member(of.network.options(name)),
-          keys((member.start().serve(), member), of.store, handlers) {}
+        : member(of.network.options(name)), keys((member.serve(), member), of.store, handlers) {}
     lifering::cluster member;
     lifering::ownership keys;
   };

@@ -184,7 +184,7 @@ void cluster_lookup(benchmark::State& state, auto look_up) {
   lifering::testing::network network;
   std::deque<lifering::cluster> members;
   for (const char* name : {"a", "b", "c", "d", "e"})
-    members.emplace_back(network.options(name)).start().serve();
+    members.emplace_back(network.options(name)).serve();
   if (!lifering::testing::eventually([&] { return members[0].ring().size() == members.size(); }))
     return state.SkipWithError("the members have not met");
   const auto& all = keys();

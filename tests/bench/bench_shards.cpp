@@ -25,7 +25,7 @@ using namespace std::chrono_literals;
 using key_list = std::vector<std::string>;
 
 struct service {
-  explicit service(const options& given) : member(given) { member.start().serve(); }
+  explicit service(const options& given) : member(given) { member.serve(); }
 
   cluster member;
   std::shared_ptr<testing::memory_lease_store> leases;

@@ -62,7 +62,7 @@ BENCHMARK(one_mutex)->ArgName("keys")->Arg(1000)->Arg(50'000)->ThreadRange(1, 2)
 
 int main(int argc, char** argv) {
   benchmark::Initialize(&argc, argv);
-  member().start().serve();
+  member().serve();
   std::this_thread::sleep_for(4s);  // The tokens settle.
   benchmark::RunSpecifiedBenchmarks();
 }

@@ -121,7 +121,7 @@ int main(int argc, char** argv) {
   options.bind = argv[2];
   options.seeds.assign(argv + 5, argv + argc);
   lifering::cluster cluster(options);
-  cluster.start().serve();
+  cluster.serve();
 
   jobs work;
   const auto acquire = [](const lifering::tenure& held) {

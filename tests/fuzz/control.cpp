@@ -56,7 +56,7 @@ cluster& running_member() {
                      line.starts_with(change + operator_host));
     };
     auto* result = new cluster(settings);
-    result->start().serve();
+    result->serve();
     return result;
   }();
   return *member;

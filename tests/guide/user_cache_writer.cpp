@@ -8,9 +8,9 @@
 int main(int argc, char** argv) {
   lifering::cluster cluster(
       {.name = "writer", .cluster = "shop", .bind = "127.0.0.9:7946", .seeds = {"127.0.0.1"}});
-  lifering::cache_node caches(cluster.start());
+  lifering::cache_node caches(cluster);
   lifering::cache users(caches, "users", [](const std::string&) { return std::nullopt; });
-  cluster.serve_when_joined().or_throw();
+  cluster.start().or_throw();
   caches.wait_balanced(std::chrono::minutes{1}).or_throw();
   for (int i = 1; i + 1 < argc; i += 2)
     users.set(argv[i], argv[i + 1]).or_throw();

@@ -24,7 +24,7 @@ using namespace std::chrono_literals;
 struct instance {
   instance(const lifering::options& options, std::shared_ptr<lifering::lease_store> leases)
       : cluster(options),
-        keys((cluster.start().serve(), cluster), std::move(leases), {}, {.lease = 15s}),
+        keys((cluster.serve(), cluster), std::move(leases), {}, {.lease = 15s}),
         balancer(cluster, {.interval = 200ms}),
         caches(cluster),
         users(caches, "users", [](const std::string& id) { return "the profile of " + id; }) {}

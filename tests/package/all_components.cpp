@@ -19,7 +19,7 @@
 
 int main() {
   lifering::cluster cluster({.name = "a", .cluster = "recipes", .bind = "127.0.0.1:0"});
-  cluster.start().serve();
+  cluster.serve();
   lifering::cache_node caches(cluster);
   lifering::cache doubles(caches, "doubles", [](const std::string& key) { return key + key; });
   lifering::ownership keys(cluster, lifering::file_lease_store("leases"), {});

@@ -39,7 +39,7 @@ asio::awaitable<bool> handle(lifering::cluster& member) {
 
 int main() {
   lifering::cluster member({.name = "a", .cluster = "with beast", .bind = "127.0.0.1:0"});
-  member.start().serve();
+  member.serve();
   asio::io_context context;
   bool is_fine = false;
   asio::co_spawn(context, handle(member),

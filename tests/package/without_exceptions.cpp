@@ -6,7 +6,7 @@
 
 int main() {
   lifering::cluster member({.name = "a", .cluster = "no exceptions", .bind = "127.0.0.1:0"});
-  member.start().serve();
+  member.serve();
   if (member.owner("key").value().name != "a" || !member.leave()) return 1;
 
   std::signal(SIGABRT, [](int) { std::_Exit(0); });

@@ -10,6 +10,7 @@
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/transport.hpp>
 #include <lifering/control.hpp>
 #include <lifering/ownership.hpp>
@@ -94,7 +95,7 @@ struct service {
     made_while_blocking(SIGUSR1, [&] { member.emplace(given); });
     member->on_event([&notes](const event&) { notes.note("listener"); });
     made_while_blocking(SIGHUP, [&] {
-      member->start().serve();
+      member->serve();
       node.emplace(*member, cache_node_options{.bind = "127.0.0.1:0"});
       load_balancer.emplace(*member);
     });
@@ -183,7 +184,7 @@ TEST_CASE(
     "threads that call a custom transport have the signal mask of the thread that created them") {
   testing::network network;
   cluster member(network.options("a"));
-  member.start().serve();
+  member.serve();
   const cache_node node(member);
   const std::set<std::string> callers{"lifering", "lifering-shards"};
   CHECK(testing::eventually(
@@ -196,7 +197,8 @@ TEST_CASE("a forked child inherits no component's sockets, and may destroy all c
   signal_mask_recorder notes;
   std::optional<service> first(std::in_place, "a", notes);
   std::optional<service> second(std::in_place, "b", notes);
-  REQUIRE(second->member->join({first->member->self().address.to_string()}, patience));
+  REQUIRE(lifering::monitor(*second->member)
+              .join({first->member->self().address.to_string()}, patience));
   first->hold_keys(notes);
   REQUIRE(testing::eventually([&] { return first->node->stats().nodes == 2; }, patience));
   REQUIRE(first->client->wait_for_table(patience));
@@ -229,7 +231,8 @@ TEST_CASE("a forked child inherits no component's sockets, and may destroy all c
   busy = {};
 
   CHECK(ring_client({.members = {first->control}}).wait_for_table(patience));
-  CHECK(second->member->join({first->member->self().address.to_string()}, patience));
+  CHECK(lifering::monitor(*second->member)
+            .join({first->member->self().address.to_string()}, patience));
   CHECK(second->rows->remove("key"));
 }
 

@@ -177,7 +177,6 @@ TEST_CASE(
       ended[i]->child().write("leave\n");
     }
   }
-  const auto begin = process::clock::now();
   for (auto& each : std::span(all).last(3)) {
     const auto address = each->address();
     each->kill();
@@ -188,7 +187,6 @@ TEST_CASE(
     for (const auto& name : restarted)
       await_restart_seen(*each, name);
   }
-  const auto took = process::clock::now() - begin;
   await_agreement(all, count - 5);
   sleep_for(std::chrono::seconds(2));
   for (const auto& each : unaffected) {
@@ -197,7 +195,7 @@ TEST_CASE(
     for (const auto& name : gone)
       check_events_are_one_of(*each, name, {{"joined", "updated", "left"}});
     for (const auto& name : restarted)
-      check_restart_events(*each, name, took);
+      check_restart_events(*each, name);
   }
   for (const auto& each : std::span(all).last(3)) {
     for (const auto& name : dead)
@@ -264,7 +262,6 @@ TEST_CASE("two clusters whose members swap addresses don't merge", "[restart][lo
   auto b = form_cluster(3, of_b);
   const auto of_a_before = addresses_of(a);
   const auto of_b_before = addresses_of(b);
-  const auto begin = process::clock::now();
   // One member of each cluster stays, and still has addresses that now belong to the other cluster.
   for (const std::size_t i : {std::size_t{1}, std::size_t{2}}) {
     a[i]->kill();
@@ -279,7 +276,6 @@ TEST_CASE("two clusters whose members swap addresses don't merge", "[restart][lo
     for (const auto* name : {"n1", "n2"})
       await_restart_seen(*of->front(), name);
   }
-  const auto took = process::clock::now() - begin;
   sleep_for(std::chrono::seconds(2));
   await_agreement(a, 3);
   await_agreement(b, 3);
@@ -292,7 +288,7 @@ TEST_CASE("two clusters whose members swap addresses don't merge", "[restart][lo
       }
     }
     for (const auto* name : {"n1", "n2"})
-      check_restart_events(*of->front(), name, took);
+      check_restart_events(*of->front(), name);
     check_events_after_both_restarted(*(*of)[1], "n2");
     check_events_after_both_restarted(*(*of)[2], "n1");
     check_only_joins(*of, {"n1", "n2"});
@@ -304,7 +300,6 @@ TEST_CASE("two members that swap addresses are listed at their new addresses", "
   auto all = form_cluster(4, lan);
   const auto fingerprint = all[0]->fingerprint();
   const auto places = addresses_of(all);
-  const auto begin = process::clock::now();
   all[1]->kill();
   all[2]->kill();
   all[1] = start_agent("n1", {places[0]}, places[2], lan);
@@ -319,13 +314,12 @@ TEST_CASE("two members that swap addresses are listed at their new addresses", "
     return true;
   };
   CHECK(eventually(addresses_are_current));
-  const auto took = process::clock::now() - begin;
   sleep_for(std::chrono::seconds(4));
   CHECK(addresses_are_current());
   CHECK(all[0]->fingerprint() == fingerprint);
   for (const auto* name : {"n1", "n2"}) {
     for (const std::size_t each : {std::size_t{0}, std::size_t{3}})
-      check_restart_events(*all[each], name, took);
+      check_restart_events(*all[each], name);
   }
   check_events_after_both_restarted(*all[1], "n2");
   check_events_after_both_restarted(*all[2], "n1");

@@ -9,7 +9,7 @@ membership::membership(std::string name, std::string bind, std::vector<std::stri
                                                                      .cluster = "from-cpp17",
                                                                      .bind = std::move(bind),
                                                                      .seeds = std::move(seeds)})) {
-  cluster_->serve_when_joined().or_throw();
+  cluster_->start().or_throw();
 }
 
 membership::~membership() = default;

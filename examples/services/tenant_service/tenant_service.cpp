@@ -345,8 +345,8 @@ int run(settings config) {
             << std::endl;
 
   // A rolling restart should wait for "ready" before it stops the next member.
-  cluster.serve_when_joined([&](const lifering::result<>& serving) {
-    if (!serving) return;
+  cluster.on_event([&, has_served = false](const lifering::readiness_event& event) mutable {
+    if (!event.readiness || std::exchange(has_served, true)) return;
     keys.wait_balanced(1h, [&cluster](const lifering::result<>& balanced) {
       if (balanced && cluster.self().phase == lifering::member_phase::serving)
         std::cout << "ready" << std::endl;

@@ -314,7 +314,7 @@ balancer::balancer(cluster& member, balancer_options options) {
     throw_if(problem{errc::invalid_placement,
                      "the balancer requires the slots placement, but the cluster uses " + kind});
   }
-  driver_ = std::make_unique<balancer_driver>(ensure_started(member), options);
+  driver_ = std::make_unique<balancer_driver>(detail::open_port(member), options);
 }
 
 balancer::~balancer() {

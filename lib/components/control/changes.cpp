@@ -92,7 +92,7 @@ response post_join(context& shared, const request& req) {
   std::vector<std::string> seeds;
   for (std::string seed; std::getline(comma_separated, seed, ',');)
     seeds.push_back(seed);
-  shared.cluster.join(std::move(seeds), timeout_parameter(req)).or_throw();
+  monitor(shared.cluster).join(std::move(seeds), timeout_parameter(req)).or_throw();
   return json_response({{"members", shared.cluster.members().size()}});
 }
 

@@ -78,7 +78,7 @@ int status_of(const std::error_code& error) {
   if (error == unknown_member) return 404;
   for (const errc code : {invalid_seed, empty_key, invalid_claim})
     if (error == code) return 400;
-  for (const errc code : {not_started, busy, no_seed_responded, timed_out, canceled, unreachable})
+  for (const errc code : {busy, no_seed_responded, timed_out, canceled, unreachable})
     if (error == code) return 503;
   return error.category() == error_category() ? 409 : 500;
 }

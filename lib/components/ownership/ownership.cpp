@@ -111,7 +111,7 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
                      "running after its key moves to another member"});
   }
   driver_ = std::make_shared<ownership_detail::ownership_driver>(
-      ensure_started(members), std::move(store), std::move(handlers), settings);
+      detail::open_port(members), std::move(store), std::move(handlers), settings);
   driver_->start();
 }
 

@@ -23,7 +23,7 @@ class LIFERING_API shared_threads {
 };
 
 /// These override the time for which changes are coalesced before a ring is built, and the size of
-/// the event queue. Call them before start().
+/// the event queue. Call them before the port is opened.
 LIFERING_API void set_ring_coalescing_time(const cluster& member, std::chrono::milliseconds time);
 LIFERING_API void set_event_queue_size(const cluster& member, std::size_t events);
 

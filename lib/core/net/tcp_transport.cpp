@@ -16,7 +16,9 @@ class tcp_selector final : public transport {
         "the result of tcp_transport() can only be assigned to options::transport; do not "
         "call open() on it or wrap it in a custom transport");
   }
-  void async_connect(const endpoint&, connected done) override { done(errc::not_started, nullptr); }
+  void async_connect(const endpoint&, connected done) override {
+    done(errc::invalid_option, nullptr);
+  }
   void close() override {}
 };
 

@@ -40,8 +40,8 @@ std::optional<double> value_of(cluster& member, const std::string& name,
 
 struct two_members {
   two_members() {
-    a.start().serve();
-    b.start().serve();
+    a.serve();
+    b.serve();
     REQUIRE(testing::eventually([&] { return a.ring().size() + b.ring().size() == 4; }, 120s));
   }
   options options_of(const std::string& name) {
@@ -186,7 +186,7 @@ TEST_CASE("a new member's balancer learns of an operator's pause before its firs
   messenger(old).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
   cluster next(with_few_segments(network.options("new")));
   const balancer new_balancer(next, {.interval = 10min});
-  next.start().serve();
+  next.serve();
   CHECK(testing::eventually([&] { return value_of(next, "balancer_paused") == 1.0; }, 120s));
 }
 
@@ -196,7 +196,7 @@ TEST_CASE("the metrics show the ten hottest tenants, even if the member is stopp
   cluster member(with_few_segments(network.options("a")));
   balancer load_balancer(member, {.interval = 10ms});
   if (GENERATE(false, true)) {
-    member.start().serve();
+    member.serve();
     member.stop();
   }
   CHECK(testing::eventually([&] {

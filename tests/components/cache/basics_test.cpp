@@ -19,7 +19,7 @@ TEST_CASE("a cache node starts its member, which takes no keys yet") {
 TEST_CASE("on a stopped member, a cache's gets work but its removals fail") {
   testing::network network;
   cluster member(network.options("a"));
-  member.start().serve();
+  member.serve();
   member.stop();
   cache_node node(member);
   const auto load = [](const std::string& key) { return loaded(key, key == "key" ? 1h : 0h); };

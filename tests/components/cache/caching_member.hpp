@@ -21,7 +21,7 @@ struct caching_member {
                  const cache_node_options& of_node = long_node_timeouts(),
                  const cache_options& of_cache = {.near_time = 1ms, .load_timeout = 1min})
       : member(settings) {
-    member.start().serve();
+    member.serve();
     node.emplace(member, of_node);
     const auto load = [&loads](const std::string& key) -> loaded {
       if (key == "broken") throw std::runtime_error("the database is down");

@@ -23,7 +23,7 @@ using lifering_test::allocations;
 /// Its loader blocks for keys that begin with "slow", until release().
 struct single_member {
   explicit single_member(const cache_node_options& settings = {}) {
-    member.start().serve();
+    member.serve();
     node.emplace(member, settings);
     const auto load = [this](const std::string& key) {
       if (key.starts_with("slow")) {

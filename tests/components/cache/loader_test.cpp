@@ -75,7 +75,7 @@ class frozen_node {
 struct caching_member {
   caching_member(const lifering::options& options, const lifering::cache_node_options& settings)
       : member(options) {
-    member.start().serve();
+    member.serve();
     node.emplace(member, settings);
   }
 

@@ -52,7 +52,8 @@ TEST_CASE(
   lifering::cache_node node(duplicate, long_timeouts());
   REQUIRE(node.wait_balanced(long_wait));
   REQUIRE(node.stats().shards_owned > 0);
-  CHECK(duplicate.join({seed.self().address.to_string()}).error() == lifering::errc::name_in_use);
+  CHECK(lifering::monitor(duplicate).join({seed.self().address.to_string()}).error() ==
+        lifering::errc::name_in_use);
   CHECK(eventually([&] { return node.stats().shards_owned == 0; }));
   original.leave(long_wait).or_throw();
   CHECK(eventually([&] { return node.stats().nodes == 2 && node.stats().shards_owned > 0; }));

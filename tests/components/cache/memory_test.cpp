@@ -43,7 +43,8 @@ TEST_CASE("a full store takes about its memory limit, also if tiny and large val
 
 /// A member whose keys begin with the size of their value.
 struct sized_values {
-  explicit sized_values(std::size_t memory) : node(member.start(), options_with(memory)) {
+  explicit sized_values(std::size_t memory)
+      : node(lifering::detail::open_port(member), options_with(memory)) {
     member.serve();
     node.wait_balanced(1min).or_throw();
   }

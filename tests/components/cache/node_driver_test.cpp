@@ -24,7 +24,7 @@ using lifering_test::wait_for;
 using lifering_test::write_key;
 
 struct started_member : cluster {
-  explicit started_member(const options& given) : cluster(given) { start().serve(); }
+  explicit started_member(const options& given) : cluster(given) { serve(); }
 };
 
 struct member_with_node {

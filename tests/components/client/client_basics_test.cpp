@@ -47,10 +47,10 @@ TEST_CASE_METHOD(
       return true;
     });
   };
-  a.start().serve();
+  a.serve();
   CHECK(client.wait_for_table(patience));
   CHECK(client.age() < patience);
-  b.start().serve();
+  b.serve();
   REQUIRE(eventually_agrees_with(b, 2));
   const std::string other = b.ring().owns("a", "7") ? "b" : "a";
   lifering::routing(b).pin("7", other, patience).or_throw();
@@ -68,7 +68,7 @@ TEST_CASE_METHOD(two_members, "a client without a table reports why it has none"
     return eventually([&] { return client.wait_for_table({}).error() == error; }) &&
            client.ring().owner("key") == nullptr;
   };
-  a.start().serve();
+  a.serve();
   CHECK(fails_with({.members = {directory / "b"}}, lifering::errc::unreachable));
   CHECK(fails_with({.members = {"localhost:1"}}, lifering::errc::unreachable));
   CHECK(fails_with({.members = {directory / "a"}, .cluster = "other"},

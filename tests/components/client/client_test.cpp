@@ -51,7 +51,7 @@ struct served_cluster {
 
   lifering::cluster& start(const lifering::options& given) {
     auto& member = members.try_emplace(given.name[0], given).first->second;
-    member.start().serve();
+    member.serve();
     return member;
   }
 
@@ -418,7 +418,8 @@ TEST_CASE(
   error_of(given, "missing control token");
   CHECK(error_of(following("z"), "refused") == lifering::errc::unreachable);
   served_cluster separate;
-  separate.members.try_emplace('b', separate.options('b')).first->second.start();
+  lifering::detail::open_port(
+      separate.members.try_emplace('b', separate.options('b')).first->second);
   CHECK(error_of(following("b"), "its ring is empty") == lifering::errc::busy);
   const lifering::control::listening_socket unresponsive(control_of('s'));
   CHECK(error_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
@@ -445,7 +446,7 @@ TEST_CASE(
     lifering::cluster member(options);
     const lifering::control::handler handle(member);
     CHECK(handle({"GET", "/ring/table"}).status == 503);
-    member.start().serve();
+    member.serve();
     then(member);
     return handle({"GET", "/ring/table"}).status;
   };
@@ -462,7 +463,7 @@ TEST_CASE("a changed service address produces a new table") {
   served_cluster all;
   lifering::cluster member(all.options('a'));
   const lifering::control::handler handle(member);
-  member.start().serve();
+  member.serve();
   const auto first = parse_table(handle({"GET", "/ring/table"}).body).or_throw();
   const auto get_table = [&](const char* name, const char* value) {
     const auto tag = lifering::fingerprint_text(first.tag);
@@ -648,7 +649,8 @@ TEST_CASE(
   for (const char name : {'a', 'b'})
     running.start(running.options(name));
   for (const char name : {'x', 'y'})
-    newcomers.members.try_emplace(name, newcomers.options(name)).first->second.start();
+    lifering::detail::open_port(
+        newcomers.members.try_emplace(name, newcomers.options(name)).first->second);
   running.await_rings_of(2);
   REQUIRE(eventually([&] { return newcomers.members.at('x').members().size() == 2; }));
   const lifering::ring_client client(following("xa"));
@@ -746,7 +748,7 @@ TEST_CASE(
   served_cluster all;
   lifering::cluster member(all.options('a'));
   const lifering::control::handler handle(member);
-  member.start().serve();
+  member.serve();
   all.start(all.options('b'));
   const auto members_of = [&](const std::string& ring) {
     const auto table = parse_table(handle({"GET", "/ring/table", {{"ring", ring}}}).body);
@@ -765,7 +767,7 @@ TEST_CASE("control requests don't count toward the application's limit of servic
   given.placement.segment_bits = 10;
   lifering::cluster member(given);
   const lifering::control::handler handle(member);
-  member.start().serve();
+  member.serve();
   std::string offered = "none";
   const auto offer = [&](int number) {
     const auto name = "service-" + std::to_string(number);
@@ -823,7 +825,7 @@ TEST_CASE("a client that specifies no ring follows the cluster ring") {
   served_cluster all;
   auto given = all.options('a');
   lifering::cluster member(given);
-  member.start().serve();
+  member.serve();
   const lifering::ring_client client(following("a"));
   const auto expected = member.ring().fingerprint();
   CHECK(eventually([&] { return client.ring().fingerprint() == expected; }));

@@ -52,7 +52,7 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
   auto options = network.options("a");
   options.placement.segment_bits = 10;
   lifering::cluster local(options);
-  local.start().serve();
+  local.serve();
   REQUIRE(eventually([&] { return local.ring().size() == 1; }));
   const auto healthy = [&](int count) {
     return "Healthy: all " + std::to_string(count) +

@@ -68,8 +68,8 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling report a key that can't
   // The lease exceeds any likely stall, after which the other member would take the key.
   const lifering::ownership_options settings{.lease = 8s};
   const auto store = std::make_shared<lifering::testing::memory_lease_store>();
-  a.start().serve();
-  b.start().serve();
+  a.serve();
+  b.serve();
   lifering::ownership on_a(a, store, handlers, settings);
   lifering::ownership on_b(b, store, handlers, settings);
   REQUIRE(lifering::testing::eventually(
@@ -93,7 +93,7 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling report a key that can't
 
   // The stuck key doesn't block members that are not involved in the handoff.
   lifering::cluster c(options_of("c"));
-  c.start().serve();
+  c.serve();
   REQUIRE(lifering::testing::eventually([&] { return b.members().size() == 3; }, patience));
   CHECK(run_cli({"drain", "c", "--wait", "--timeout=50"}).code == 0);
 
@@ -106,8 +106,8 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling report a key that can't
 TEST_CASE_METHOD(two_members,
                  "status and why report the error of a member whose acquire handler always fails") {
   const auto acquire = [](const lifering::tenure&) { throw std::runtime_error("wrong password"); };
-  a.start().serve();
-  b.start().serve();
+  a.serve();
+  b.serve();
   lifering::ownership on_a(a, std::make_shared<lifering::testing::memory_lease_store>(),
                            {.acquire = acquire}, {.lease = 500ms});
   REQUIRE(becomes_healthy());

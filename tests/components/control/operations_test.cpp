@@ -27,7 +27,7 @@ struct managed_member {
       : scratch(std::string(64, key_digit)), member((options.keys = keys, options)) {
     keys->add_file(file).or_throw();
     keys->set_mode(lifering::encryption_mode::require);
-    member.start().serve();
+    member.serve();
   }
 
   std::string status() { return (*routes)({"GET", "/status"}).body; }
@@ -69,8 +69,8 @@ lifering::options failing_options(std::string name) {
 struct managed_trio {
   explicit managed_trio(lifering::options (*options_of)(std::string) = managed_options)
       : a(options_of("a")), b(options_of("b")), c(options_of("c")) {
-    b.member.join(seeds_of(a.member)).or_throw();
-    c.member.join(seeds_of(a.member)).or_throw();
+    lifering::monitor(b.member).join(seeds_of(a.member)).or_throw();
+    lifering::monitor(c.member).join(seeds_of(a.member)).or_throw();
     REQUIRE(lifering::monitor(b.member).wait_for(3, patience));
   }
 
@@ -252,7 +252,7 @@ TEST_CASE_METHOD(managed_trio, "GET /keys reports why a member's keys are unknow
 TEST_CASE(
     "GET /keys lists a peer's encryption mode and keys, and a full keyring blocks a key rotation") {
   managed_member a(managed_options("a")), b(managed_options("b"));
-  b.member.join(seeds_of(a.member)).or_throw();
+  lifering::monitor(b.member).join(seeds_of(a.member)).or_throw();
   const auto lists = [&](const std::string& substring) {
     return eventually([&] {
       return (*b.routes)({"GET", "/keys"}).body.find(substring) != substring.npos;
@@ -332,7 +332,7 @@ TEST_CASE_METHOD(managed_trio,
   c.member.leave().or_throw();
   c.member.stop();
   managed_member d(managed_options("d"));
-  d.member.join(seeds_of(a.member)).or_throw();
+  lifering::monitor(d.member).join(seeds_of(a.member)).or_throw();
   CHECK_THAT(a.rotate().body, ContainsSubstring(R"("members":3,"left":["c"])"));
 }
 
@@ -418,8 +418,9 @@ TEST_CASE_METHOD(managed_trio,
                  "a mistyped join neither makes the cluster unhealthy nor blocks a key rotation",
                  "[operations][long]") {
   managed_member stranger(managed_options("stranger"), 'b');
-  CHECK_FALSE(a.member.join({own_host() + ":1"}, 1s));
-  CHECK(a.member.join(seeds_of(stranger.member)).error() == lifering::errc::wrong_key);
+  CHECK_FALSE(lifering::monitor(a.member).join({own_host() + ":1"}, 1s));
+  CHECK(lifering::monitor(a.member).join(seeds_of(stranger.member)).error() ==
+        lifering::errc::wrong_key);
   REQUIRE(eventually([this] { return lifering::extension(a.member).failing_seeds().size() == 2; }));
   CHECK(eventually([this] { return b.status().find(R"("well":true)") != std::string::npos; }));
   CHECK(eventually([this] { return a.rotate().status == 200; }));
@@ -442,7 +443,8 @@ TEST_CASE_METHOD(managed_trio,
                  "a non-member with a different encryption key doesn't make the cluster unhealthy",
                  "[operations]") {
   managed_member stranger(managed_options("stranger"), 'b');
-  CHECK(stranger.member.join(seeds_of(a.member)).error() == lifering::errc::wrong_key);
+  CHECK(lifering::monitor(stranger.member).join(seeds_of(a.member)).error() ==
+        lifering::errc::wrong_key);
   CHECK_THAT(a.why(seeds_of(stranger.member)[0]), ContainsSubstring("wrong_key"));
   CHECK(eventually([this] { return a.status().find(R"("well":true)") != std::string::npos; }));
 }
@@ -512,7 +514,7 @@ TEST_CASE(
   std::vector<std::string> names;
   for (int i = 0; i < 11; ++i) {  // Lists of names are usually truncated after ten.
     managed_member replaced(failing_options(names.emplace_back("gone" + std::to_string(i))));
-    replaced.member.join(seeds_of(a.member)).or_throw();
+    lifering::monitor(replaced.member).join(seeds_of(a.member)).or_throw();
     REQUIRE(eventually([&] { return find_member(trio.b.member, names.back()).has_value(); }));
     replaced.member.stop();
   }

@@ -36,7 +36,7 @@ texts column(const json& rows, const char* name) {
 struct trio {
   trio() {
     for (cluster* each : {&a, &b, &c})
-      each->start().serve();
+      each->serve();
     for (cluster* each : {&a, &b, &c})
       REQUIRE(eventually([&] { return lifering_test::have_all_joined(*each, 3); }));
     REQUIRE(a.await_agreement(patience));
@@ -151,7 +151,7 @@ struct seed_of_many {
   /// Returns a new member as soon as the seed knows it.
   std::unique_ptr<cluster> add(const cluster& seed, const std::string& name) {
     auto added = std::make_unique<cluster>(options(name));
-    added->start().serve();
+    added->serve();
     REQUIRE(eventually([&] { return find_member(seed, name).has_value(); }));
     return added;
   }
@@ -164,7 +164,7 @@ TEST_CASE_METHOD(seed_of_many, "the overview has 200 rows, and counts the other 
   cluster a(options("a"));
   set_ring_coalescing_time(a, 0ms);
   const lifering::control::handler routes(a);
-  a.start().serve();
+  a.serve();
   for (int number = 100; number < 305; ++number)
     add(a, "m" + std::to_string(number));  // It crashes, and stays listed.
   const auto overview = [&](const char* search) {
@@ -201,7 +201,7 @@ TEST_CASE_METHOD(
   cluster a(given);
   set_ring_coalescing_time(a, 0ms);
   const lifering::control::event_history history(a);
-  a.start().serve();
+  a.serve();
   const auto await_event = [&](const std::string& substring) {
     REQUIRE(eventually([&] {
       std::uint64_t position = 0;
@@ -332,7 +332,7 @@ TEST_CASE(
                                                  [&](const lifering::incoming_query& incoming) {
                                                    query_count += incoming.payload == "routine";
                                                  });
-    added.start().serve();
+    added.serve();
   }
   for (watched& each : all)
     REQUIRE(eventually([&] { return lifering_test::have_all_joined(each.member, all.size()); }));
@@ -540,9 +540,9 @@ TEST_CASE("a blocked path of a member with the TCP transport is always reported 
     return given;
   };
   cluster a(tcp_options("a", {}));
-  a.start().serve();
+  a.serve();
   cluster b(tcp_options("b", seeds_of(a)));
-  b.start().serve();
+  b.serve();
   REQUIRE(eventually([&] { return lifering_test::have_all_joined(a, 2); }));
   for (const reachability reach : {reachability{.tcp = true}, {.udp = true}, {}}) {
     CAPTURE(reach.udp, reach.tcp);
@@ -708,7 +708,7 @@ TEST_CASE(
   trio all;
   cluster d(all.options("d")), e(all.options("e"));
   for (cluster* each : {&d, &e})
-    each->start().serve();
+    each->serve();
   for (cluster* each : {&all.a, &all.b, &all.c, &d, &e})
     REQUIRE(eventually([&] { return lifering_test::have_all_joined(*each, 5); }));
   struct row {
@@ -755,7 +755,8 @@ TEST_CASE(
       auto options = all.options(name_of(digit));
       options.placement.segment_bits = 9;
       options.seeds = {"10.0.9.9"};
-      if (cluster(options).start().join(seeds_of(all.b), patience)) return false;
+      const cluster stranger(options);
+      if (lifering::monitor(stranger).join(seeds_of(all.b), patience)) return false;
     }
     digits.clear();
     const json rows = json::parse(response_of(all.a, "b", "lifering.rejections", name_of('2')));
@@ -794,7 +795,7 @@ TEST_CASE("members that failed long ago stay listed, and block a key rotation", 
     options.placement.segment_bits = 10;
     options.protocol.missing_time = 1s;
     options.protocol.tolerated_outage = 1min;
-    all.try_emplace(name, options).first->second.start().serve();
+    all.try_emplace(name, options).first->second.serve();
   }
   cluster& a = all.at('a');
   const lifering::control::handler routes(a);
@@ -934,7 +935,7 @@ TEST_CASE("the event history keeps only the latest 1024 events, oldest first") {
   cluster member(options);
   set_ring_coalescing_time(member, 0ms);
   const lifering::control::event_history history(member);
-  member.start().serve();
+  member.serve();
   for (int i = 0; history.newest() < 1100; ++i) {
     std::uint64_t position = history.newest();
     member.update({.metadata = std::to_string(i)});

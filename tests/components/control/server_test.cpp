@@ -85,7 +85,7 @@ void start_with_usual_limits(lifering::cluster& member, rlim_t limit = 1024) {
   ::getrlimit(RLIMIT_NOFILE, &files);
   files.rlim_cur = limit;
   ::setrlimit(RLIMIT_NOFILE, &files);
-  member.start().serve();
+  member.serve();
   files.rlim_cur = files.rlim_max;
   ::setrlimit(RLIMIT_NOFILE, &files);
 }
@@ -99,7 +99,7 @@ int status_for(const std::string& bytes) {
 
 TEST_CASE("100 concurrent clients each get their own response") {
   lifering::cluster member(controlled());
-  member.start().serve();
+  member.serve();
   std::list<http_client> clients;
   for (int i = 0; i < 100; ++i)
     clients.emplace_back(http("GET /owner?key=%00%ff" + std::to_string(i)));
@@ -109,7 +109,7 @@ TEST_CASE("100 concurrent clients each get their own response") {
 
 TEST_CASE("one connection serves every kind of request, one after the other") {
   lifering::cluster member(controlled());
-  member.start().serve();
+  member.serve();
   http_client client("");
   const std::pair<const char*, const char*> rows[] = {
       {"GET /metrics", "Content-Type: text/plain"},
@@ -227,7 +227,7 @@ TEST_CASE("clients that don't read their ring tables are disconnected", "[long]"
 TEST_CASE(
     "a loopback control address rejects cross-site and proxied requests to protected endpoints") {
   lifering::cluster member(controlled());
-  member.start().serve();
+  member.serve();
   const std::string local = "Host: localhost:80\r\n";
   const std::string proxied = local + "X-Forwarded-For: 192.0.2.1";
   const std::pair<std::string, int> rows[] = {
@@ -264,7 +264,7 @@ TEST_CASE(
   options.level = lifering::log_level::warning;
   options.log = log.sink();
   lifering::cluster member(options);
-  member.start().serve();
+  member.serve();
   const std::string with = "Host: example.com\r\nAuthorization: ";
   const std::pair<std::string, int> rows[] = {
       {http("GET /members"), 401},
@@ -316,7 +316,7 @@ TEST_CASE("a flood of wrong bearer tokens locks out neither operators nor readin
 
 TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
   lifering::cluster member(controlled());
-  member.start().serve();
+  member.serve();
   const auto is_ready = [&] { return status_for(http("GET /ready")) == 200; };
   REQUIRE(eventually(is_ready));
   std::optional<freezer> frozen(member);
@@ -339,10 +339,10 @@ TEST_CASE(
   const auto readiness = [&] { return handle({"GET", "/ready"}); };
   CHECK(readiness().status == 503);
   CHECK(handle({"GET", "/ring"}).status == 200);
-  member.start().serve();
+  member.serve();
   CHECK_THAT(readiness().body, ContainsSubstring("waiting to start a cluster"));
   member.drain();
-  CHECK(handle({"POST", "/uncordon"}).status == 503);  // It only undoes the drain.
+  CHECK(handle({"POST", "/uncordon"}).status == 409);  // It only undoes the drain.
   CHECK(handle({"POST", "/uncordon"}).status == 200);
   CHECK(readiness().status == 200);
   lifering::extension(member).report(store, lifering::component_report{.available = false});
@@ -380,7 +380,7 @@ TEST_CASE("GET /why reports that a member is waiting for its quorum") {
   options.quorum = 3;
   lifering::cluster member(options);
   const control::handler handle(member);
-  member.start().serve();
+  member.serve();
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "a"}}}).body.find("the quorum of 3") !=
            std::string::npos;
@@ -443,7 +443,7 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
 
 TEST_CASE("destroying a member responds to pending requests with 503, and ends its event streams") {
   std::optional<lifering::cluster> member(controlled());
-  member->start().serve();
+  member->serve();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
   const control::listening_socket unresponsive(control_host + ":17948");
@@ -460,11 +460,11 @@ TEST_CASE("destroying a member responds to pending requests with 503, and ends i
 TEST_CASE("a member fails to start if its control address is in use, invalid or a regular file") {
   const scratch_directory directory;
   const auto error_for = [](const std::string& address) {
-    return thrown_by([&] { lifering::cluster(controlled(address)).start(); });
+    return thrown_by([&] { lifering::cluster(controlled(address)).serve(); });
   };
   for (const auto& address : {directory / "a.sock", tcp_address}) {
     lifering::cluster holder(controlled(address));
-    holder.start().serve();
+    holder.serve();
     CHECK(error_for(address) == lifering::errc::address_in_use);
     CHECK(run_cli_at(address, {"owner", "key"}).out == "a\n");
     if (address == tcp_address) continue;

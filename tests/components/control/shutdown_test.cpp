@@ -51,7 +51,7 @@ TEST_CASE("stop() responds to POST /leave and closes the control port, so the pr
                             .control_token = token,
                             .level = lifering::log_level::off});
   if (stops_in_listener) member.on_event([&](const lifering::end_event&) { member.stop(); });
-  member.start().serve();
+  member.serve();
   auto left = std::async(std::launch::async, send_once, host, request("POST /leave"), patiently);
   CHECK(member.run() == 0);
   member.stop();
@@ -79,7 +79,7 @@ TEST_CASE("a member can be destroyed at any moment of any request", "[long]") {
                               .control = host + ':' + std::to_string(port),
                               .control_token = token,
                               .level = lifering::log_level::off});
-    member.start().serve();
+    member.serve();
     REQUIRE(eventually([&] { return send_once(host, request("GET /members"), patiently); }));
     for (int i = 0; i < 4; ++i) {
       clients.emplace_back([&](const std::stop_token& stop) {

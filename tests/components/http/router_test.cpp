@@ -132,7 +132,8 @@ TEST_CASE("a member rejects a second router, but accepts one that replaces the f
   cluster member(settings);
   const http_options admin{.server = at_port(1), .workers = 1, .service = "admin"};
   std::optional<http_router> first;
-  first.emplace(member.start(), http_options{.server = at_port(1), .workers = 1});
+  first.emplace(lifering::detail::open_port(member),
+                http_options{.server = at_port(1), .workers = 1});
   const std::uint64_t before = member.self().incarnation;
   CHECK(thrown_by([&] { http_router(member, admin); }) == errc::name_in_use);
   CHECK(member.self().incarnation == before);
@@ -185,7 +186,7 @@ TEST_CASE("requests are routed on a service ring, at the addresses of that servi
   const http_options routing{.service = "web", .hang_timeout = 1h};  // A stall must move no key.
   service first(offering(1), routing), second(offering(2), routing);
   cluster other(numbered(3));
-  other.start().serve();
+  other.serve();
   for (const cluster* each : {&first.member, &second.member})
     REQUIRE(eventually([&] { return each->ring().size() == 3 && each->ring("web").size() == 2; }));
   const auto ring = first.member.ring("web");

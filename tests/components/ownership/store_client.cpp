@@ -49,7 +49,7 @@ std::string hold(const std::string& address) {
   for (const char* name : {"a", "b"}) {
     lifering::testing::network network;
     lifering::cluster member(network.options(name));
-    member.start().serve();
+    member.serve();
     lifering::ownership keys(member, lifering_test::named_store(address), {}, {.lease = 2s});
     const std::uint64_t token = keys.enter("key", 120s).or_throw().guard->fencing_token();
     if (token <= std::exchange(last_token, token)) return "the fencing token did not increase";
@@ -78,11 +78,11 @@ std::string share(const std::string& address) {
     return options;
   };
   lifering::cluster a(options_of("a"));
-  a.start().serve();
+  a.serve();
   lifering::ownership at_a(a, lifering_test::named_store(address), {}, {.lease = 2s});
   await_abbreviated(1);
   lifering::cluster b(options_of("b"));
-  b.start().serve();
+  b.serve();
   lifering::ownership at_b(b, lifering_test::named_store(address), {}, {.lease = 2s});
   await_abbreviated(2);
   const auto holds = [](lifering::ownership& keys, char key) {
@@ -99,7 +99,7 @@ std::string share(const std::string& address) {
 
 struct lasting_member {
   explicit lasting_member(const std::string& address) {
-    member.start().serve();
+    member.serve();
     keys.emplace(member, lifering_test::named_store(address), lifering::ownership_handlers{},
                  lifering::ownership_options{.lease = 2s});
   }

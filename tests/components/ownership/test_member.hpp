@@ -60,7 +60,7 @@ struct test_member {
           options.level = lifering::log_level::info;
           return options;
         }()) {
-    member.start().serve();
+    member.serve();
     keys.emplace(member, in.store_of_next, std::move(handlers), settings);
   }
 

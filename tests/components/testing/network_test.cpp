@@ -14,7 +14,7 @@ TEST_CASE("a partition takes a member out of the ring, and healing brings it bac
   testing::network network;
   cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
   for (auto* member : {&a, &b, &c})
-    member->start().serve();
+    member->serve();
   REQUIRE(testing::eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
 
   network.partition({"c"});
@@ -30,9 +30,9 @@ TEST_CASE("lose_packets() drops datagrams, but doesn't affect streams", "[testin
   cluster a(network.attach(never_failing_options("a")));
   cluster b(network.attach(never_failing_options("b")));
   messenger(a).on_message([&](const lifering::message& got) { received.push_back(got.payload); });
-  a.start().serve();
-  b.start().serve();
-  REQUIRE(b.join());
+  a.serve();
+  b.serve();
+  REQUIRE(lifering::monitor(b).join());
   REQUIRE(monitor(a).wait_for(2, patience));
   network.lose_packets(1);
   REQUIRE(messenger(b).send("a", "datagram"));
@@ -46,13 +46,13 @@ TEST_CASE("a member keeps its address across a restart, and may outlive the netw
   std::optional<testing::network> network(std::in_place);
   cluster a(network->options("a"));
   std::optional<cluster> b(std::in_place, network->options("b"));
-  a.start().serve();
-  b->start().serve();
+  a.serve();
+  b->serve();
   const auto address = b->self().address;
   CHECK(address.to_string() == "10.0.0.2:7946");
   b.emplace(network->options("b"));
   network.reset();
-  b->start().serve();
+  b->serve();
   CHECK(b->self().address == address);
   CHECK(monitor(*b).wait_for(2, patience));
 }
@@ -61,8 +61,8 @@ TEST_CASE("an address that one member has chosen is not given to another", "[tes
   testing::network network;
   cluster a(network.attach({.name = "a", .cluster = "test", .bind = "10.0.0.2:7946"}));
   cluster b(network.options("b"));
-  a.start().serve();
-  b.start().serve();
+  a.serve();
+  b.serve();
   CHECK(a.self().address.to_string() == "10.0.0.2:7946");
   CHECK(b.self().address.to_string() == "10.0.0.1:7946");
 }

@@ -29,7 +29,7 @@ void call_everything(cluster& member) {
   static_cast<void>(watch.tombstones());
   member.on_event({});      // ignored
   messages.on_message({});  // ignored
-  CHECK_NOTHROW(member.start());
+  CHECK_NOTHROW(lifering::detail::open_port(member));
   CHECK_NOTHROW(member.update({.weight = 1, .metadata = "from inside", .service = "from inside"}));
   CHECK_NOTHROW(member.drain());
   CHECK_NOTHROW(member.serve());
@@ -37,14 +37,14 @@ void call_everything(cluster& member) {
   CHECK(watch.running());  // On a stopped member, those calls would have done nothing.
   CHECK(messages.broadcast("from inside"));
   CHECK(messages.send("nobody", "from inside").error() == errc::unknown_member);
-  member.join({}, ignore_result);
+  monitor(member).join({}, ignore_result);
   messages.send_reliably("nobody", "from inside", ignore_result);
 
   CHECK(watch.wait_for(1, 1s));
   CHECK(messages.send_reliably("nobody", "from inside").error() == errc::unknown_member);
   CHECK(watch.force_leave("nobody").error() == errc::unknown_member);
   CHECK(member.await_agreement(patience));
-  const auto join_error = member.join().error();
+  const auto join_error = monitor(member).join().error();
   CHECK((!join_error || join_error == errc::busy));
   CHECK(member.leave());
 }
@@ -112,12 +112,12 @@ TEST_CASE("a completion callback runs even while an event listener is blocked", 
       stuck.count_down();
     release.wait();
   });
-  first.start().serve();
+  first.serve();
   stuck.wait();
   std::future<bool> has_two;
   monitor(first).wait_for(2, 1h, into(has_two));
   cluster second(member_options("b"));
-  start_serving(second).join(seeds_of(first)).or_throw();
+  monitor(start_serving(second)).join(seeds_of(first)).or_throw();
   CHECK(has_two.wait_for(patience) == std::future_status::ready);
   release.count_down();
   CHECK(has_two.get());
@@ -154,9 +154,9 @@ TEST_CASE("after a join is canceled, the member can join through another seed", 
   const freezer frozen(start_serving(unresponsive));
   cluster member(member_options("a"));
   std::future<lifering::result<>> joined;
-  start_serving(member).join(seeds_of(unresponsive), 10min, into(joined)).cancel();
+  monitor(start_serving(member)).join(seeds_of(unresponsive), 10min, into(joined)).cancel();
   CHECK(joined.get().error() == errc::canceled);
-  CHECK(member.join(seeds_of(start_serving(seed))));
+  CHECK(monitor(member).join(seeds_of(start_serving(seed))));
 }
 
 TEST_CASE("a caller's mistake throws an exception, and the callback is not called", "[callback]") {
@@ -164,8 +164,7 @@ TEST_CASE("a caller's mistake throws an exception, and the callback is not calle
   {
     cluster member(member_options("a"));
     const auto note = [&](const lifering::result<>&) { called = true; };
-    CHECK(thrown_by([&] { member.join({}, note); }) == errc::not_started);
-    CHECK(thrown_by([&] { member.start().join({"a b"}, note); }) == errc::invalid_seed);
+    CHECK(thrown_by([&] { monitor(member).join({"a b"}, note); }) == errc::invalid_seed);
   }
   CHECK_FALSE(called);
 }
@@ -183,7 +182,7 @@ TEST_CASE("the operations that change a member or its pins also work with a call
           "[callback]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
-  start_serving(second).join(seeds_of(start_serving(first))).or_throw();
+  monitor(start_serving(second)).join(seeds_of(start_serving(first))).or_throw();
   const lifering::routing pins(second);
   std::future<lifering::result<>> done;
   pins.pin("key", "a", patience, into(done));
@@ -241,10 +240,10 @@ struct caller {
     if (where == call_site::in_message) {
       messenger(*member).on_message([once](const lifering::message&) { once(); });
     }
-    member->start().serve();
+    member->serve();
     if (where == call_site::in_completion) call_later(*member, once);
     if (where == call_site::in_message) {
-      start_serving(peer).join(seeds_of(*member)).or_throw();
+      monitor(start_serving(peer)).join(seeds_of(*member)).or_throw();
       messenger(peer).send("a", "now").or_throw();
     }
   }
@@ -293,7 +292,7 @@ TEST_CASE(
     entered.set_value();
     waited = stopped.get_future().wait_for(patience);
   });
-  member.start().serve();
+  member.serve();
   entered.get_future().wait();
   call_later(member, [&] {
     member.stop();
@@ -313,7 +312,7 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
       member.reset();
       gone.set_value();
     });
-    member->start();
+    lifering::detail::open_port(*member);
     REQUIRE(gone.get_future().wait_for(patience) == std::future_status::ready);
   }
 }
@@ -342,7 +341,7 @@ TEST_CASE("the destructor waits for a running listener, and no listener runs aft
       std::this_thread::sleep_for(50ms);
       if (destroyed) too_late = true;
     });
-    member.start().serve();
+    member.serve();
     REQUIRE(eventually([&] { return inside.load(); }));
   }
   destroyed = true;

@@ -17,7 +17,7 @@ TEST_CASE("a member without peers owns every key", "[cluster]") {
   CHECK_FALSE(alone.owner("key").has_value());
   CHECK_THROWS_AS(alone.owner("key")->name, std::bad_optional_access);
   CHECK_THROWS_AS(*alone.owner("key"), std::bad_optional_access);
-  alone.start().serve();
+  alone.serve();
   CHECK(alone.members().size() == 1);
   CHECK(alone.owns("key"));
   REQUIRE(alone.owner("key").has_value());
@@ -31,13 +31,13 @@ TEST_CASE("a member without peers owns every key", "[cluster]") {
 
 TEST_CASE("two members agree on each key's owner immediately after the join", "[cluster]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   auto options = member_options("b");
   options.service = "10.1.2.3:80";
   options.zone = "east";
   cluster second(options);
-  second.start().serve();
-  CHECK(second.join(seeds_of(first)));
+  second.serve();
+  CHECK(monitor(second).join(seeds_of(first)));
   CHECK(second.members().size() == 2);
   REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(first.ring().fingerprint() == second.ring().fingerprint());
@@ -62,15 +62,8 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
   auto options = member_options("a");
   options.limits.datagram = 512;
   cluster member(options);
-  CHECK(thrown_by([&] { return member.join(); }) == errc::not_started);
-  CHECK(thrown_by([&] { return member.leave(); }) == errc::not_started);
-  CHECK(thrown_by([&] { return member.await_agreement(); }) == errc::not_started);
-  CHECK(thrown_by([&] { member.update({.weight = 2}); }) == errc::not_started);
-  CHECK(thrown_by([&] { member.drain(); }) == errc::not_started);
-  CHECK(thrown_by([&] { return monitor(member).wait_for(1, 0ms); }) == errc::not_started);
-
-  member.start().serve();
-  CHECK(thrown_by([&] { return member.join({"not a seed"}); }) == errc::invalid_seed);
+  member.serve();
+  CHECK(thrown_by([&] { return monitor(member).join({"not a seed"}); }) == errc::invalid_seed);
   CHECK(thrown_by([&] { member.update({.weight = 2, .service = std::string(256, 's')}); }) ==
         errc::service_too_long);
   // Within its own limit, but too much for a datagram.
@@ -85,10 +78,10 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
 
   member.stop();
   member.stop();
-  CHECK(member.join().error() == errc::stopped);
+  CHECK(monitor(member).join().error() == errc::stopped);
   CHECK(member.leave().error() == errc::stopped);
   CHECK(lifering::routing(member).pin("key", "a").error() == errc::stopped);
-  CHECK(thrown_by([&] { member.start(); }) == errc::stopped);
+  CHECK(member.start().error() == errc::stopped);
   member.update({.weight = 2});
   member.drain();
   CHECK(member.self().weight == 1);
@@ -96,9 +89,30 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
   CHECK(member.members().size() == 1);  // The last member list remains.
 }
 
+TEST_CASE("a call that needs the gossip port opens it, or throws and can be retried", "[cluster]") {
+  const std::function<void(cluster&)> calls[]{
+      [](cluster& member) { member.update({.weight = 2}); },
+      [](cluster& member) { member.drain(); },
+      [](cluster& member) { member.serve(ignore_result); },
+      [](cluster& member) { member.await_agreement().or_throw(); },
+      [](cluster& member) { member.leave().or_throw(); },
+      [](cluster& member) { CHECK(monitor(member).wait_for(1, 0ms)); },
+      [](cluster& member) { messenger(member).broadcast("x").or_throw(); }};
+  for (const auto& call : calls) {
+    auto first = std::make_unique<cluster>(reserved_port_options("a"));
+    auto options = member_options("b");
+    options.bind = seeds_of(start_serving(*first)).front();
+    cluster second(options);
+    CHECK(thrown_by([&] { call(second); }) == errc::address_in_use);
+    first.reset();
+    call(second);
+    CHECK(monitor(second).running());
+  }
+}
+
 TEST_CASE("start() reports the address of a port that is in use, and can be retried", "[cluster]") {
   auto first = std::make_unique<cluster>(reserved_port_options("a"));
-  first->start().serve();
+  first->serve();
   auto options = member_options("b");
   options.bind = monitor(*first).local_address().to_string();
   cluster second(options);
@@ -113,17 +127,18 @@ TEST_CASE("start() reports the address of a port that is in use, and can be retr
 TEST_CASE("a member with a different cluster id or placement is rejected with the reason",
           "[cluster]") {
   cluster seed(member_options("a"));
-  seed.start().serve();
+  seed.serve();
 
   auto options = member_options("b");
   options.cluster = "another";
   cluster foreign(options);
-  CHECK(start_serving(foreign).join(seeds_of(seed), patience).error() == errc::wrong_cluster);
+  CHECK(monitor(start_serving(foreign)).join(seeds_of(seed), patience).error() ==
+        errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
-  const auto rejected = start_serving(differing).join(seeds_of(seed), patience);
+  const auto rejected = monitor(start_serving(differing)).join(seeds_of(seed), patience);
   CHECK(rejected.error() == errc::wrong_placement);
   CHECK_THAT(rejected.message(), Catch::Matchers::ContainsSubstring(" segments"));
 
@@ -145,15 +160,15 @@ TEST_CASE("a member that leaves is reported as left, and can rejoin only as a ne
   cluster stays(member_options("stays"));
   set_ring_coalescing_time(stays, 0ms);
   seen.attach(stays);
-  stays.start().serve();
+  stays.serve();
   for (int cycle = 1; cycle <= 10; ++cycle) {
     CAPTURE(cycle);
     cluster goes(member_options("goes"));
-    REQUIRE(start_serving(goes).join(seeds_of(stays)));
+    REQUIRE(monitor(start_serving(goes)).join(seeds_of(stays)));
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
     REQUIRE(goes.leave());
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
-    const auto again = goes.join(seeds_of(stays));
+    const auto again = monitor(goes).join(seeds_of(stays));
     CHECK(again.error() == errc::stopped);
     CHECK_THAT(again.message(), Catch::Matchers::ContainsSubstring("create a new cluster object"));
     CHECK_FALSE(find_member(stays, "goes"));
@@ -167,14 +182,14 @@ TEST_CASE(
     "a second process with the same name is rejected, and the error has the first one's address",
     "[cluster]") {
   cluster seed(member_options("seed"));
-  seed.start().serve();
+  seed.serve();
   cluster first(member_options("same"));
-  start_serving(first).join(seeds_of(seed)).or_throw();
+  monitor(start_serving(first)).join(seeds_of(seed)).or_throw();
   cluster second(member_options("same"));
-  second.start().serve();
+  second.serve();
   const bool joins_through_first = GENERATE(false, true);
   CAPTURE(joins_through_first);
-  const auto joined = second.join(seeds_of(joins_through_first ? first : seed));
+  const auto joined = monitor(second).join(seeds_of(joins_through_first ? first : seed));
   CHECK(joined.error() == errc::name_in_use);
   CHECK_THAT(joined.message(), Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
   CHECK(first.await_agreement(patience));
@@ -189,12 +204,12 @@ TEST_CASE("a paused process that was replaced by one with the same name waits af
     return options;
   };
   cluster seed(without_push_pull("seed"));
-  seed.start().serve();
+  seed.serve();
   freezable_member older(without_push_pull("same"), seed);
   REQUIRE(monitor(seed).wait_for(2, patience));
   older.freeze();
   cluster newer(without_push_pull("same"));
-  start_serving(newer).join(seeds_of(seed)).or_throw();
+  monitor(start_serving(newer)).join(seeds_of(seed)).or_throw();
   older.thaw();
   REQUIRE(older.events.has(event_kind::failed, "same"));
   CHECK(older.member.ring().find("same") == nullptr);
@@ -241,7 +256,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
   {
     cluster member(options);
     member.on_event([](const lifering::event&) { throw std::runtime_error("on purpose"); });
-    member.start();  // It reports its connectivity and its readiness.
+    lifering::detail::open_port(member);  // It reports its connectivity and its readiness.
     CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 2; }));
     CHECK(eventually([&] { return lines > 1; }));
   }
@@ -251,7 +266,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
 
 TEST_CASE("a log sink that throws doesn't prevent a member from joining and leaving", "[cluster]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   auto options = member_options("b");
   options.level = lifering::log_level::debug;
   std::atomic<int> lines{0};
@@ -260,8 +275,8 @@ TEST_CASE("a log sink that throws doesn't prevent a member from joining and leav
     throw std::runtime_error("on purpose");
   };
   cluster member(options);
-  member.start().serve();
-  CHECK(member.join(seeds_of(first)));
+  member.serve();
+  CHECK(monitor(member).join(seeds_of(first)));
   CHECK(member.leave());
   member.stop();
   CHECK(lines > 1);
@@ -274,11 +289,11 @@ TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "
   options.log = [until = unblock.get_future().share()](auto, auto) { until.wait(); };
   cluster blocked(options);
   cluster other(member_options("b"));
-  blocked.start().serve();
-  other.start().serve();
+  blocked.serve();
+  other.serve();
   for (int i = 0; i < 1000; ++i)
     lifering::extension(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
-  CHECK(other.join(seeds_of(blocked)));
+  CHECK(monitor(other).join(seeds_of(blocked)));
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);
   CHECK(blocked.leave());
@@ -288,7 +303,7 @@ TEST_CASE(
     "the view from owner() stays valid and unchanged after updates and the cluster's destruction",
     "[cluster]") {
   std::optional<cluster> member(std::in_place, member_options("a"));
-  member->start().serve();
+  member->serve();
   const lifering::member_view before = member->owner("key");
   member->update({.service = "10.0.0.1:80"});
   lifering::member_view after = member->owner("key");
@@ -310,12 +325,12 @@ TEST_CASE("a call with a timeout of 0 fails only if it would have to wait for a 
           "[cluster]") {
   lifering::testing::network network;
   cluster first(network.attach(never_failing_options("a")));
-  first.start().serve();
+  first.serve();
   CHECK(first.await_agreement(0ms));
   CHECK(monitor(first).wait_for(1, 0ms));
   CHECK_FALSE(monitor(first).wait_for(2, 0ms));
   cluster second(network.attach(never_failing_options("b")));
-  second.start().serve();
+  second.serve();
   REQUIRE(monitor(first).wait_for(2, patience));
   network.partition({"b"});
   first.drain();

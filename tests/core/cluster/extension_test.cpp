@@ -151,7 +151,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
   cluster seed(network.attach(never_failing_options("seed")));
-  seed.start().serve();
+  seed.serve();
 
   SECTION("the seed is unresponsive") {
     options.seeds = seeds_of(seed);
@@ -159,7 +159,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
     network.partition({"seed"});
     cluster member(options);
     CHECK_FALSE(extension(member).may_bootstrap());
-    member.start().serve();
+    member.serve();
     member.update({.metadata = "the protocol's thread has run"});
     CHECK_FALSE(extension(member).may_bootstrap());
     member.stop();
@@ -168,7 +168,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
   SECTION("the seed responds") {
     options.seeds = seeds_of(seed);
     cluster member(options);
-    member.start().serve();
+    member.serve();
     REQUIRE(eventually([&] { return extension(member).may_bootstrap(); }));
     CHECK(member.members().size() == 2);
     member.stop();
@@ -178,7 +178,7 @@ TEST_CASE("may_bootstrap() is true only after the wait for the seeds has ended",
     options.quorum = 2;
     seed.stop();
     cluster member(options);
-    start_serving(member).join().or_throw();
+    monitor(start_serving(member)).join().or_throw();
     CHECK_FALSE(extension(member).may_bootstrap());
   }
 }

@@ -90,9 +90,9 @@ inline std::optional<lifering::member> find_member(const lifering::cluster& in,
   return found != nullptr ? std::optional(*found) : std::nullopt;
 }
 
-/// The code and the message that start() throws, or nothing if it succeeds.
+/// The code and the message that opening the port throws, or nothing if it succeeds.
 inline std::optional<lifering::problem> start_problem(lifering::cluster& member) try {
-  member.start().serve();
+  member.serve();
   return std::nullopt;
 } catch (const std::system_error& error) {
   return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
@@ -157,7 +157,7 @@ struct pair_of_members {
   explicit pair_of_members(lifering::options of_second = member_options("b"),
                            lifering::options of_first = member_options("a"))
       : first(std::move(of_first)), second(std::move(of_second)) {
-    start_serving(second).join(seeds_of(start_serving(first))).or_throw();
+    monitor(start_serving(second)).join(seeds_of(start_serving(first))).or_throw();
     if (!monitor(first).wait_for(2, patience))
       throw std::runtime_error("the seed did not see the join");
   }
@@ -170,7 +170,7 @@ struct freezable_member {
   freezable_member(lifering::options options, const lifering::cluster& seed)
       : member(std::move(options)) {
     events.attach(member);
-    start_serving(member).join(seeds_of(seed)).or_throw();
+    monitor(start_serving(member)).join(seeds_of(seed)).or_throw();
   }
 
   void freeze() { frozen.emplace(member); }

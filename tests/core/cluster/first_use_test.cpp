@@ -40,16 +40,16 @@ TEST_CASE("a weight can be assigned from a number, and an invalid number throws"
 
 TEST_CASE("start() joins options.seeds, and join() waits for that", "[first use]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   auto options = member_options("b");
   options.seeds = seeds_of(first);
   cluster second(options);
-  second.start().serve();
+  second.serve();
   SECTION("in the background") {
     CHECK(monitor(second).wait_for(2, patience));
   }
   SECTION("an immediate join() doesn't fail with busy") {
-    CHECK(second.join());
+    CHECK(monitor(second).join());
     CHECK(second.members().size() == 2);
   }
   SECTION("an immediate leave() is not undone by the join") {
@@ -74,7 +74,7 @@ TEST_CASE("a listener receives only the event type of its parameter, until it is
         [&](lifering::connectivity_event event) { seen.push_back(printed(event.connectivity)); });
     member.on_event([&](const auto&) { seen.emplace_back("removed"); }).remove();
     member.on_event(std::function<void(const lifering::ring_event&)>());
-    member.start().serve();
+    member.serve();
     member.update({.metadata = "new"});
     member.stop();
     CHECK(stat(member, "callbacks_thrown") == 0);

@@ -38,8 +38,8 @@ bool fails_in_child(cluster& member) {
   member.update({.metadata = "child"});
   return thrown_by([&] { return member.run(); }) == errc::stopped &&
          member.leave().message().find("fork()") != std::string::npos &&
-         thrown_by([&] { member.start(); }) == errc::stopped &&
-         member.join({"127.0.0.1:1"}).error() == errc::stopped &&
+         member.start().error() == errc::stopped &&
+         monitor(member).join({"127.0.0.1:1"}).error() == errc::stopped &&
          !monitor(member).wait_for(3, patience);
 }
 
@@ -50,9 +50,9 @@ TEST_CASE(
     "[cluster][fork]") {
   auto first = std::make_unique<cluster>(member_options("a"));
   cluster second(member_options("b"));
-  first->start().serve();
-  second.start().serve();
-  REQUIRE(second.join(seeds_of(*first)));
+  first->serve();
+  second.serve();
+  REQUIRE(monitor(second).join(seeds_of(*first)));
   REQUIRE(monitor(*first).wait_for(2, patience));
 
   CHECK(holds_in_child([&] {

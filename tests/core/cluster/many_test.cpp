@@ -41,7 +41,7 @@ class many_members {
       members_.back()->on_event([this](const lifering::event& event) {
         if (const auto* change = std::get_if<lifering::member_event>(&event)) note(change->kind);
       });
-      members_.back()->start().serve();
+      members_.back()->serve();
     }
   }
 
@@ -56,7 +56,7 @@ class many_members {
     const std::vector<std::string> seeds{
         lifering::monitor(*members_[0]).local_address().to_string()};
     for (std::size_t i = 1; i < count; ++i)
-      members_[i]->join(seeds, 60s, [](const lifering::result<>&) {});
+      monitor(*members_[i]).join(seeds, 60s, [](const lifering::result<>&) {});
   }
 
   bool all_see_all() const { return joined_ >= count * (count - 1); }

@@ -46,8 +46,8 @@ struct members_with_mailboxes {
       all.push_back(std::make_unique<cluster>(member_options("n" + std::to_string(i))));
       boxes.push_back(std::make_unique<mailbox>());
       boxes.back()->attach(*all.back());
-      all.back()->start().serve();
-      if (i > 0) all.back()->join(seeds_of(*all.front())).or_throw();
+      all.back()->serve();
+      if (i > 0) monitor(*all.back()).join(seeds_of(*all.front())).or_throw();
     }
     for (auto& each : all)
       REQUIRE(monitor(*each).wait_for(all.size(), patience));
@@ -128,12 +128,7 @@ TEST_CASE(
     messenger(alone).send_reliably("b", "x", into(sent));
     CHECK(sent.get().error() == code);
   };
-  CHECK(thrown_by([&] { return messenger(alone).send("b", "x"); }) == errc::not_started);
-  CHECK(thrown_by([&] { return messenger(alone).send_reliably("b", "x"); }) == errc::not_started);
-  CHECK(thrown_by([&] { return messenger(alone).broadcast("x"); }) == errc::not_started);
-  CHECK(thrown_by([&] { messenger(alone).send_reliably("b", "x", ignore_result); }) ==
-        errc::not_started);
-  alone.start().serve();
+  alone.serve();
   all_rejected_with(errc::unknown_member);
   CHECK(messenger(alone).send("a", "x").error() == errc::unknown_member);
   CHECK(messenger(alone).broadcast("nobody receives it"));
@@ -177,9 +172,9 @@ TEST_CASE(
     release.wait();
     ++delivered;
   });
-  slow.start().serve();
+  slow.serve();
   cluster sender(member_options("sender"));
-  start_serving(sender).join(seeds_of(slow)).or_throw();
+  monitor(start_serving(sender)).join(seeds_of(slow)).or_throw();
   REQUIRE(monitor(slow).wait_for(2, patience));
   // The first one is in the handler, the next ones fill the queue.
   const std::string half(30 << 10, 'x');
@@ -211,10 +206,10 @@ TEST_CASE("a listener can respond to a message from a member that has only just 
     auto error = messenger(first).send(received.from, "response to " + received.payload).error();
     if (error) ++failed_sends;
   });
-  first.start().serve();
+  first.serve();
   cluster second(member_options("b"));
   box.attach(second);
-  start_serving(second).join(seeds_of(first)).or_throw();
+  monitor(start_serving(second)).join(seeds_of(first)).or_throw();
   messenger(second).send_reliably("a", "question").or_throw();
   CHECK(box.await(1).back().payload == "response to question");
   CHECK(failed_sends == 0);

@@ -10,9 +10,9 @@ namespace {
 
 struct query_pair {
   query_pair() {
-    requester.start().serve();
-    peer.start().serve();
-    requester.join(seeds_of(peer)).or_throw();
+    requester.serve();
+    peer.serve();
+    monitor(requester).join(seeds_of(peer)).or_throw();
   }
 
   /// Makes the peer keep its first query without responding.

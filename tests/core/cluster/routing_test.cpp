@@ -44,7 +44,7 @@ struct test_cluster {
   cluster& add(options config, member_phase phase = member_phase::serving) {
     members.push_back(std::make_unique<cluster>(std::move(config)));
     cluster_detail::set_ring_coalescing_time(*members.back(), std::chrono::milliseconds(10));
-    members.back()->start();
+    lifering::detail::open_port(*members.back());
     if (phase == member_phase::serving) members.back()->serve();
     for (const auto& each : members)
       REQUIRE(monitor(*each).wait_for(members.size(), long_enough));
@@ -225,7 +225,7 @@ TEST_CASE(
   testing::network network;
   cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
   for (cluster* each : {&a, &b, &c})
-    each->start().serve();
+    each->serve();
   REQUIRE(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
   // These members fail quickly, so on a stalled machine a request may have to be retried.
   REQUIRE(eventually([&] { return !!routing(a).pin("kept", "c"); }));
@@ -318,7 +318,7 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   config.level = log_level::warning;
   {
     cluster first(config);
-    first.start().serve();
+    first.serve();
     REQUIRE(routing(first).pin("big", "a", long_enough));
     // The file is complete when the call returns, so a crash now would lose nothing.
     std::filesystem::copy_file(file, file + ".copy");
@@ -348,7 +348,7 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   lifering_test::log_recorder log;
   config.log = log.sink();
   cluster second(all.network.attach(config));
-  second.start().serve();
+  second.serve();
   CHECK(second.self().claims.pins.contains("big") == warning.empty());
   CHECK(eventually([&] { return warning.empty() || log.contains(warning); }));
   second.stop();

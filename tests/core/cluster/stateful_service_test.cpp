@@ -64,7 +64,7 @@ TEST_CASE("owned_since() changes only for a key that has moved, even while a lis
   std::promise<void> end_of_test;
   a.on_event([ended = end_of_test.get_future().share()](const lifering::event&) { ended.wait(); });
   CHECK_FALSE(a.owned_since("key"));
-  start_serving(b).join(seeds_of(start_serving(a))).or_throw();
+  monitor(start_serving(b)).join(seeds_of(start_serving(a))).or_throw();
   REQUIRE(eventually([&] { return a.ring().size() == 2 && a.ring(service).size() == 2; }));
   const std::string staying = key_of(a, "a"), moving = key_of(a, "b");
   REQUIRE(eventually([&] { return is_settled(a.owned_since(service, staying)); }));
@@ -126,7 +126,7 @@ TEST_CASE("a process that loses its name has empty rings until it gets the name 
   old.freeze();
   REQUIRE(eventually([&] { return a.ring().size() == 1; }));
   lifering::cluster replacement(with_service("b"));
-  start_serving(replacement).join(seeds_of(a), patience).or_throw();
+  monitor(start_serving(replacement)).join(seeds_of(a), patience).or_throw();
   old.thaw();
   REQUIRE(eventually([&] { return !old.member.owner("key") && !old.member.owner("api", "key"); }));
   CHECK(old.member.ring("api").empty());

@@ -63,7 +63,7 @@ constexpr int min_joins = 3;
 
 std::error_code join_and_leave(cluster& member, const std::vector<std::string>& seeds, int round,
                                std::atomic<int>& joins) {
-  auto error = member.join(seeds, 5s).error();
+  auto error = monitor(member).join(seeds, 5s).error();
   if (!is_expected(error)) return error;
   if (!error) ++joins;
   // A leave is final, so give the joins time to run first.
@@ -149,7 +149,9 @@ TEST_CASE("if two threads call start() concurrently, each returns with a running
     options.metadata.assign(500, 'm');
     cluster member(options);
     std::atomic<int> running = 0;
-    const auto start = [&] { running += monitor(member.start()).running() ? 1 : 0; };
+    const auto start = [&] {
+      running += monitor(lifering::detail::open_port(member)).running() ? 1 : 0;
+    };
     run_simultaneously(start, start);
     CHECK(running == 2);
     CHECK(member.self().metadata == options.metadata);
@@ -159,11 +161,8 @@ TEST_CASE("if two threads call start() concurrently, each returns with a running
 TEST_CASE("a cluster object that is stopped during start() stays stopped", "[threads]") {
   for (int round = 0; round < 50; ++round) {
     cluster member(member_options("a"));
-    std::error_code error;
-    run_simultaneously([&] { error = thrown_by([&] { member.start(); }); }, [&] { member.stop(); });
-    CHECK((!error || error == errc::stopped));
-    error = thrown_by([&] { member.start(); });
-    CHECK(error == errc::stopped);
+    run_simultaneously([&] { lifering::detail::open_port(member); }, [&] { member.stop(); });
+    CHECK(member.start().error() == errc::stopped);
     CHECK_FALSE(monitor(member).running());
   }
 }
@@ -172,13 +171,13 @@ TEST_CASE("all functions of a cluster object may be called concurrently, includi
           "[thread]") {
   cluster first(member_options("a"));
   messenger(first).on_message([](const lifering::message&) {});
-  first.start().serve();
+  first.serve();
   std::atomic<int> inside{0};
   std::atomic<bool> overlap{false};
   {
     cluster second(member_options("b"));
     watch(second, inside, overlap);
-    second.start().serve();
+    second.serve();
     call_from_many_threads(second, seeds_of(first));
   }
   CHECK(inside == 0);

@@ -113,14 +113,14 @@ bool a_member_joins_and_leaves() {
 
   asio::io_context context;
   lifering::cluster first(options);
-  first.start().serve();
+  first.serve();
   options.name = "second";
 #if defined(LIFERING_CONTROL)
   options.control =
       "consumer-" + std::to_string(lifering::monitor(first).local_address().port) + ".sock";
 #endif
   lifering::cluster second(options);
-  second.start().serve();
+  second.serve();
   bool has_joined = false;
   bool has_left = false;
   const auto after_leave = [&](const lifering::result<>& left) { has_left = left.has_value(); };
@@ -138,8 +138,8 @@ bool members_join_in_memory() {
   lifering::testing::network network;
   lifering::cluster first(network.options("first"));
   lifering::cluster second(network.options("second"));
-  first.start().serve();
-  second.start().serve();
+  first.serve();
+  second.serve();
   return lifering::testing::eventually([&] { return first.ring().size() == 2; });
 }
 
@@ -151,7 +151,7 @@ bool a_client_begins_without_owners() {
 bool a_cache_loads_a_key() {
 #if defined(LIFERING_CACHE)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
-  alone.start().serve();
+  alone.serve();
   lifering::cache_node caches(alone);
   lifering::cache cache(caches, "doubles", [](const std::string& key) { return key + key; });
   return cache.get("a").or_throw() == "aa";
@@ -163,7 +163,7 @@ bool a_cache_loads_a_key() {
 bool a_key_is_held() {
 #if defined(LIFERING_OWNERSHIP)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
-  alone.start().serve();
+  alone.serve();
   lifering::ownership keys(alone, std::make_shared<lifering::testing::memory_lease_store>(), {});
   return static_cast<bool>(keys.enter("a", std::chrono::minutes{1}));
 #else

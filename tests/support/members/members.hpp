@@ -13,7 +13,7 @@ namespace lifering_test {
 
 /// Starts a member that takes keys as soon as it may.
 inline lifering::cluster& start_serving(lifering::cluster& member) {
-  member.start().serve();
+  member.serve();
   return member;
 }
 

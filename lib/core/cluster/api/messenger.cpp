@@ -51,7 +51,7 @@ request<result<>> reliable_request(cluster_driver& driver, std::string_view to,
 
 request<result<query_result>> query_request(cluster_driver& driver, question req,
                                             milliseconds timeout) {
-  if (check_running(driver)) {
+  if (ensure_running(driver)) {
     const std::size_t size = req.topic.size() + req.payload.size();
     if (auto check = check_payload("query", size, driver.state().max_query_payload); check.error)
       return completed_request<query_result>(driver, std::move(check));

@@ -67,20 +67,18 @@ inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milli
   return std::clamp<milliseconds>(timeout, min, std::chrono::hours(24 * 365));
 }
 
-/// Throws if start() has not been called, which is a mistake of the caller. Otherwise returns
-/// whether the driver is still running. A stopped driver is no reason to throw, because a member
-/// can stop through no fault of the caller.
-inline bool check_running(const cluster_driver& driver) {
-  const auto error = driver.not_running_error();
-  if (error == errc::not_started) throw_if(problem{errc::not_started, error.message()});
-  return !error;
+/// Opens the gossip port if nothing has yet, and returns whether the driver is running. A stopped
+/// driver is no reason to throw, because a member can stop through no fault of the caller.
+inline bool ensure_running(cluster_driver& driver) {
+  driver.open_port();
+  return driver.is_running();
 }
 
 /// Prepares an operation without beginning it. Once begun, it calls `step(driver, id,
 /// arguments...)` on the protocol's thread. `step` may be a member function of the driver.
 template <class Value = void>
 request<result<Value>> make_request(cluster_driver& driver, auto step, auto... arguments) {
-  check_running(driver);
+  driver.open_port();
   cluster_driver::first_step bound = [step, ... values = std::move(arguments)](
                                          cluster_driver& self, swim::command_id id) mutable {
     std::invoke(step, self, id, std::move(values)...);
@@ -118,8 +116,8 @@ request<result<query_result>> query_request(cluster_driver& driver, question req
                                             milliseconds timeout);
 
 /// Checks that this member is running, and that `peer`, if given, is another present member.
-inline outcome check_peer(const cluster_driver& driver, std::optional<std::string_view> peer) {
-  if (!check_running(driver)) return {errc::stopped};
+inline outcome check_peer(cluster_driver& driver, std::optional<std::string_view> peer) {
+  if (!ensure_running(driver)) return {errc::stopped};
   const auto state = driver.state();
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
   if (!peer || (*peer != driver.options().name && find_member(*state.members, *peer))) return {};

@@ -79,7 +79,7 @@ class pin_change {
   /// Prepares an operation that runs `first_step` when it is begun. If the driver has stopped, the
   /// operation fails with errc::stopped instead.
   request<result<>> make_operation(std::function<void(step_handler)> first_step) const {
-    if (!check_running(driver_)) return completed_request(driver_, {errc::stopped});
+    if (!ensure_running(driver_)) return completed_request(driver_, {errc::stopped});
     return {driver_, [first_step = std::move(first_step)](const auto& done) {
               first_step([done](result<> ended) { done->complete(std::move(ended)); });
             }};

@@ -69,11 +69,11 @@ std::optional<problem> run_options::validate() const {
 
 int cluster::run(const run_options& settings) {
   throw_if(settings.validate());
-  driver_->begin_run();
+  driver_->begin_run(settings);
   std::optional<cluster_detail::leave_signals> signals;
   if (settings.handle_signals) signals.emplace(*this);
 
-  result<> outcome = base::run_catching([this] { ensure_started(*this); });
+  result<> outcome = base::run_catching([this] { driver_->open_port(); });
   if (outcome) {
     outcome = cluster_detail::serve_until_end(*this, settings, signals);
   } else {

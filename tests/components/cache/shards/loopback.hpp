@@ -57,7 +57,7 @@ struct joined_member : lifering::cluster {
                  .keys = std::move(keys),
                  .placement = few_segments,
                  .level = lifering::log_level::off}) {
-    start().serve();
+    serve();
     if (seed != nullptr)
       join({lifering::monitor(*seed).local_address().to_string()}, long_wait).or_throw();
   }

@@ -170,7 +170,8 @@ TEST_CASE(
   write_key(alone.node, "key", "smaller").or_throw();
   write_key(a.node, "key", "larger").or_throw();
   write_key(a.node, "other", "larger").or_throw();
-  alone.member.join({lifering::monitor(a.member).local_address().to_string()}, long_wait)
+  lifering::monitor(alone.member)
+      .join({lifering::monitor(a.member).local_address().to_string()}, long_wait)
       .or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
   REQUIRE(alone.node.wait_balanced(long_wait));
@@ -189,8 +190,8 @@ TEST_CASE("a node doesn't bootstrap a new cache while a connected seed has yet t
                             .quorum = 1,
                             .placement = few_segments,
                             .level = lifering::log_level::off});
-  member.start().serve();
-  CHECK(!member.join({}, std::chrono::milliseconds{300}));
+  member.serve();
+  CHECK(!lifering::monitor(member).join({}, std::chrono::milliseconds{300}));
   auto connection = slow_seed.accept();
   REQUIRE(eventually([&] {
     return std::ranges::any_of(lifering::monitor(member).stats(), [](const auto& each) {
@@ -212,7 +213,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
                             .cluster = "shards",
                             .bind = host + ":11400",
                             .level = lifering::log_level::off});
-  member.start().serve();
+  member.serve();
   register_store entries;
   const detail::node_driver node(member, entries);
   CHECK(member.self().services["lifering.port.cache"] == host + ":12400");
@@ -307,7 +308,7 @@ TEST_CASE("the allow list accepts the same sources on the gossip port and on the
                             .bind = "[::]:0",
                             .allow = {network},
                             .level = lifering::log_level::off});
-  member.start().serve();
+  member.serve();
   register_store entries;
   auto settings = long_timeouts();
   settings.bind = "[::]:0";

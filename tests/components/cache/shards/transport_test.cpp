@@ -19,7 +19,7 @@ struct node_in_memory {
   node_in_memory(lifering::testing::network& network, std::string name,
                  lifering::cache_node_options settings)
       : member(with_few_segments(network.options(std::move(name)))) {
-    member.start().serve();
+    member.serve();
     node.emplace(member, entries, std::move(settings));
   }
 

@@ -11,14 +11,14 @@ using lifering::event_kind;
 TEST_CASE("events, the monitor and a metric all report whether a member is alone or has joined",
           "[connectivity]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   event_recorder seen;
   cluster second(member_options("b"));
   seen.attach(second);
-  second.start().serve();
+  second.serve();
   CHECK(monitor(second).connectivity() == connectivity::alone);
   CHECK(stat(second, "connectivity", "alone") == 1);
-  second.join(seeds_of(first)).or_throw();
+  monitor(second).join(seeds_of(first)).or_throw();
   CHECK(monitor(second).connectivity() == connectivity::joined);
   CHECK(stat(second, "connectivity", "alone") == 0);
   CHECK(stat(second, "connectivity", "joined") == 1);
@@ -37,7 +37,7 @@ TEST_CASE("one of two seeds waits for a second member, and keeps serving after t
   options.bind = own_host() + ":17001";
   options.seeds = {options.bind, own_host() + ":17002"};
   cluster first(options);
-  first.serve_when_joined().or_throw();
+  first.start().or_throw();
   first.serve();  // Only an operator can end the wait.
   CHECK_FALSE(first.owner("key"));
   CHECK_THAT(first.readiness().reason,
@@ -45,7 +45,7 @@ TEST_CASE("one of two seeds waits for a second member, and keeps serving after t
   options.name = "b";
   options.bind = options.seeds[1];
   cluster second(options);
-  second.serve_when_joined().or_throw();
+  second.start().or_throw();
   CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
   second.leave().or_throw();
   CHECK(eventually([&] { return monitor(first).connectivity() == connectivity::alone; }));
@@ -63,9 +63,9 @@ TEST_CASE("with a quorum, no key has an owner until that many members have joine
   cluster b(expecting_three("b"));
   cluster c(expecting_three("c"));
   for (cluster* each : {&a, &b, &c})
-    each->start().serve();
-  a.join(seeds_of(a)).or_throw();
-  b.join(seeds_of(a)).or_throw();
+    each->serve();
+  monitor(a).join(seeds_of(a)).or_throw();
+  monitor(b).join(seeds_of(a)).or_throw();
   CHECK_FALSE(a.owner("key"));
   CHECK_FALSE(b.owner("key"));
   CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than the quorum of 3"));
@@ -77,7 +77,7 @@ TEST_CASE("with a quorum, no key has an owner until that many members have joine
   CHECK_FALSE(a.owner("key"));
   b.serve();
 
-  c.join(seeds_of(a)).or_throw();
+  monitor(c).join(seeds_of(a)).or_throw();
   CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));
 }
 
@@ -85,18 +85,18 @@ TEST_CASE(
     "a member that its peer rejects reports the rejection, owns no keys, and uses the peer's ring",
     "[connectivity][long]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   auto options = reserved_port_options("b");
   {
     cluster crashes(options);
-    start_serving(crashes).join(seeds_of(first)).or_throw();
+    monitor(start_serving(crashes)).join(seeds_of(first)).or_throw();
     REQUIRE(monitor(first).wait_for(2, patience));
     options.bind = seeds_of(crashes).front();
   }
   REQUIRE(eventually([&] { return !find_member(first, "b"); }));
   options.advertise = "127.0.0.1:1";
   cluster second(options);
-  start_serving(second).join(seeds_of(first), ignore_result);
+  monitor(start_serving(second)).join(seeds_of(first), ignore_result);
   REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::rejected; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));

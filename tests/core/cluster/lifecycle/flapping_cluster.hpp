@@ -21,7 +21,7 @@ struct flapping_cluster {
       options.placement.segment_bits = 10;
       options.protocol.flap_damping_time = flap_damping_time;
       if (name == 'i') options.log = log.sink(), options.level = lifering::log_level::info;
-      members.try_emplace(name, options).first->second.start().serve();
+      members.try_emplace(name, options).first->second.serve();
     }
   }
 

@@ -21,9 +21,9 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
   std::promise<void> release;
   first.on_event([released = release.get_future().share()](const auto&) { released.wait(); });
   seen.attach(first);
-  first.start().serve();
+  first.serve();
   cluster second(member_options("b"));
-  start_serving(second).join(seeds_of(first)).or_throw();
+  monitor(start_serving(second)).join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
     second.serve();
     REQUIRE(second.await_agreement(patience));
@@ -48,10 +48,10 @@ TEST_CASE("a blocked listener later receives every ring change, even if other ev
 
 TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handoff]") {
   cluster late(member_options("late"));
-  late.start().serve();
+  late.serve();
   cluster slow(member_options("slow"));
   set_ring_coalescing_time(slow, 10s);  // It delays new rings from its join on.
-  start_serving(slow).join(seeds_of(late)).or_throw();
+  monitor(start_serving(slow)).join(seeds_of(late)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
   late.drain();
@@ -75,9 +75,9 @@ TEST_CASE("a member with a service address and a peer delays its leave so that c
   if (address == "service") options.service = "10.0.0.1:80";
   if (address == "named service") options.services = {{"http", "10.0.0.1:80"}};
   cluster leaver(options);
-  leaver.start().serve();
+  leaver.serve();
   cluster peer(member_options("peer"));
-  if (has_peer) start_serving(peer).join(seeds_of(leaver)).or_throw();
+  if (has_peer) monitor(start_serving(peer)).join(seeds_of(leaver)).or_throw();
   REQUIRE(monitor(leaver).wait_for(has_peer ? 2 : 1, patience));
 
   std::future<lifering::result<>> left;
@@ -99,7 +99,7 @@ TEST_CASE(
   options.service = "10.0.0.1:80";
   cluster leaver(options);
   cluster slow(never_failing_options("slow"));
-  start_serving(slow).join(seeds_of(start_serving(leaver))).or_throw();
+  monitor(start_serving(slow)).join(seeds_of(start_serving(leaver))).or_throw();
   REQUIRE(monitor(leaver).wait_for(2, patience));
   std::future<lifering::result<>> left;
   std::optional<freezer> frozen(slow);
@@ -115,12 +115,12 @@ TEST_CASE(
 TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equal the leaver's",
           "[handoff]") {
   cluster leaver(member_options("leaver"));
-  leaver.start().serve();
+  leaver.serve();
   cluster restless(member_options("restless"));
-  start_serving(restless).join(seeds_of(leaver)).or_throw();
+  monitor(start_serving(restless)).join(seeds_of(leaver)).or_throw();
   cluster slow(member_options("slow"));
   set_ring_coalescing_time(slow, 100ms);
-  start_serving(slow).join(seeds_of(leaver)).or_throw();
+  monitor(start_serving(slow)).join(seeds_of(leaver)).or_throw();
   REQUIRE(slow.await_agreement(patience));
   auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
   for (unsigned weight = 1000; left.wait_for(1ms) != std::future_status::ready; ++weight)
@@ -132,12 +132,12 @@ TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equ
 TEST_CASE("serve(), update() and drain() return only after the member's own ring has the change",
           "[handoff]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   event_recorder seen;
   cluster second(member_options("b"));
   set_ring_coalescing_time(second, 10s);
   seen.attach(second);
-  second.start().join(seeds_of(first)).or_throw();
+  monitor(second).join(seeds_of(first)).or_throw();
   second.serve();
   REQUIRE(second.ring().find("b") != nullptr);
   second.update({.weight = 3});
@@ -169,8 +169,8 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
     if (other != nullptr) was_out.set_value(other->ring().find("b") == nullptr);
   };
   cluster first(options);
-  first.start().serve();
-  start_serving(second).join(seeds_of(first)).or_throw();
+  first.serve();
+  monitor(start_serving(second)).join(seeds_of(first)).or_throw();
   drainer = &second;
   second.drain();
   REQUIRE(second.await_agreement(patience));
@@ -184,8 +184,8 @@ TEST_CASE(
     "[handoff]") {
   std::list<cluster> all;
   for (int i = 0; i < 6; ++i) {
-    all.emplace_back(member_options("m" + std::to_string(i))).start().serve();
-    all.back().join(seeds_of(all.front())).or_throw();
+    all.emplace_back(member_options("m" + std::to_string(i))).serve();
+    monitor(all.back()).join(seeds_of(all.front())).or_throw();
   }
   cluster& last = all.back();
   REQUIRE(monitor(last).wait_for(6, patience));
@@ -207,7 +207,7 @@ TEST_CASE(
 TEST_CASE("await_agreement() and leave() time out and name a peer that doesn't confirm the ring",
           "[handoff]") {
   cluster first(never_failing_options("a"));
-  first.start().serve();
+  first.serve();
   CHECK(first.await_agreement(patience));
   CHECK_FALSE(monitor(first).agreement().all_agree());
   CHECK_FALSE(monitor(first).agreement().agreed_for);
@@ -241,7 +241,7 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
   auto options = never_failing_options("a");
   options.protocol.probe_interval = 1min;  // A leave doesn't wait for a suspect.
   cluster first(options);
-  first.start().serve();
+  first.serve();
   freezable_member second(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
   const bool is_announced = GENERATE(false, true);
@@ -252,7 +252,7 @@ TEST_CASE("a second leave() with a shorter timeout shortens the first one's wait
   second.freeze();
   std::future<lifering::result<>> unhurried;
   first.leave(10min, into(unhurried));
-  CHECK(first.join().error() == errc::stopped);
+  CHECK(monitor(first).join().error() == errc::stopped);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   std::future<lifering::result<>> hurried;
@@ -269,7 +269,7 @@ TEST_CASE(
   event_recorder seen;
   cluster first(member_options("a"));
   seen.attach(first);
-  first.start().serve();
+  first.serve();
   freezable_member second(member_options("b"), first);
   second.freeze();
   REQUIRE(seen.has(event_kind::failed, "b"));
@@ -286,12 +286,12 @@ TEST_CASE("a peer's restart is reported by events and by the ring diff, although
   options.protocol.tolerated_outage = 1s;  // A paused process keeps its name for this long.
   cluster first(options);
   seen.attach(first);
-  first.start().serve();
+  first.serve();
   freezable_member old_process(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
   old_process.freeze();
   cluster new_process(member_options("b"));
-  start_serving(new_process).join(seeds_of(first)).or_throw();
+  monitor(start_serving(new_process)).join(seeds_of(first)).or_throw();
   REQUIRE(seen.has(event_kind::failed, "b"));
   first.stop();
   const auto events = seen.all_of<lifering::member_event>();
@@ -308,10 +308,10 @@ TEST_CASE("suspect() probes a member immediately", "[handoff]") {
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster first(options);
-  first.start().serve();
+  first.serve();
   options.name = "b";
   cluster second(options);
-  start_serving(second).join(seeds_of(first)).or_throw();
+  monitor(start_serving(second)).join(seeds_of(first)).or_throw();
   REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(monitor(first).suspect("a").error() == errc::unknown_member);
   const auto before = stat(first, "probes");

@@ -1,4 +1,4 @@
-// The steps of a member's life: serve_when_joined(), leave() and the end_event.
+// The steps of a member's life: start(), leave() and the end_event.
 #include <future>
 #include <lifering/testing.hpp>
 
@@ -54,12 +54,12 @@ struct slow_component : lifering::component {
   std::atomic<int> calls = 0;
 };
 
-TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]") {
+TEST_CASE("start() waits until the seed has responded", "[lifecycle]") {
   cluster seed(never_failing_options("seed"));
   std::optional<freezer> frozen(start_serving(seed));
   cluster member(service_options("a", seeds_of(seed)));
   std::future<result<>> serving;
-  member.serve_when_joined(into(serving));
+  member.start(into(serving));
   member.update({.metadata = "the protocol's thread has run"});
   CHECK(member.self().phase == member_phase::joining);
 
@@ -89,12 +89,12 @@ TEST_CASE("serve_when_joined() waits until the seed has responded", "[lifecycle]
   }
 }
 
-TEST_CASE("serve_when_joined() returns if a seed's port is closed, but the member owns no keys",
+TEST_CASE("start() returns if a seed's port is closed, but the member owns no keys",
           "[lifecycle]") {
   auto options = service_options("a");
   if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
   cluster member(options);
-  CHECK(member.serve_when_joined());
+  CHECK(member.start());
   CHECK(member.readiness().ready == options.seeds.empty());
   CHECK(member.owns("key") == options.seeds.empty());
 }
@@ -109,26 +109,25 @@ TEST_CASE("a member without seeds finds its cluster in its peers file", "[lifecy
   options.name = "c";
   cluster next(options);
   std::optional<freezer> frozen(both.first);
-  next.start().serve();
+  next.serve();
   CHECK_FALSE(next.owns("key"));
   frozen.reset();
   CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 
-TEST_CASE("serve_when_joined() terminates the member if its seed rejects it", "[lifecycle]") {
+TEST_CASE("start() terminates the member if its seed rejects it", "[lifecycle]") {
   cluster seed(member_options("seed"));
   auto options = service_options("a", seeds_of(start_serving(seed)));
   options.cluster = "another";
   cluster member(options);
-  member.start();
-  if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The rejection comes first.
-  CHECK(member.serve_when_joined().error() == errc::wrong_cluster);
+  lifering::detail::open_port(member);
+  if (GENERATE(true, false)) CHECK_FALSE(monitor(member).join());  // The rejection comes first.
+  CHECK(member.start().error() == errc::wrong_cluster);
   CHECK(check_end(member, end_cause::rejected).error() == errc::wrong_cluster);
   CHECK_FALSE(member.owns("key"));
 }
 
-TEST_CASE("serve_when_joined() waits while another process has the name, and then serves",
-          "[lifecycle]") {
+TEST_CASE("start() waits while another process has the name, and then serves", "[lifecycle]") {
   pair_of_members both(never_failing_options("b"));
   log_recorder log;
   auto options = service_options("b", seeds_of(both.first));
@@ -136,12 +135,12 @@ TEST_CASE("serve_when_joined() waits while another process has the name, and the
   options.log = log.sink();
   cluster next(options);
   std::future<result<>> served;
-  next.serve_when_joined(into(served));
+  next.start(into(served));
   const std::string reason =
       "this member is waiting for its name, which is in use by the process at " +
       seeds_of(both.second).front();
   REQUIRE(eventually([&] { return next.readiness().reason == reason; }));
-  CHECK(next.join().error() == errc::name_in_use);
+  CHECK(monitor(next).join().error() == errc::name_in_use);
   CHECK(served.wait_for(0s) == std::future_status::timeout);
   CHECK_FALSE(next.owns("key"));
   both.second.leave(patience).or_throw();
@@ -166,7 +165,7 @@ TEST_CASE("a member with seeds owns no keys until it has joined, and none while 
   member.on_event([&](const lifering::ring_event& ring) {
     if (ring.members == 1 && ring.after.find("new") != nullptr) has_owned_all_keys = true;
   });
-  CHECK(static_cast<bool>(start_serving(member).join()) != is_rejected);
+  CHECK(static_cast<bool>(monitor(start_serving(member)).join()) != is_rejected);
   CHECK(eventually([&] { return member.ring().size() == (is_rejected ? 0 : 2); }));
   member.stop();
   CHECK_FALSE(has_owned_all_keys);
@@ -178,8 +177,9 @@ TEST_CASE("a member that has joined keeps running if a seed of another cluster r
   auto options = member_options("stranger");
   options.cluster = "another";
   cluster stranger(options);
-  CHECK(both.second.join(seeds_of(start_serving(stranger))).error() == errc::wrong_cluster);
-  CHECK(both.second.serve_when_joined());
+  CHECK(monitor(both.second).join(seeds_of(start_serving(stranger))).error() ==
+        errc::wrong_cluster);
+  CHECK(both.second.start());
   CHECK(both.second.readiness());
 }
 

@@ -34,9 +34,8 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
     CHECK(eventually([&] { return readiness_history(seen) == expected; }));
   };
   CHECK(member.readiness().reason == "this member is not running");
-  member.start();
-  becomes(
-      "this member is joining: the application has not called run() or serve_when_joined() yet");
+  lifering::detail::open_port(member);
+  becomes("this member is joining: the application has not called run() or start() yet");
   CHECK_FALSE(member.owner("key"));
   host.stay_joining();
   becomes("this member is joining");
@@ -65,7 +64,7 @@ TEST_CASE("readiness changes immediately when a component becomes unavailable or
   cluster member(options);
   const lifering::extension host(member);
   member.on_event([&](const readiness_event& now) { is_ready = now.readiness.ready; });
-  member.start().serve();
+  member.serve();
   // The member's own timer would notice each change, but only once a second.
   CHECK(best_time_is_below(2s, [&] {
     const auto began = std::chrono::steady_clock::now();
@@ -109,7 +108,7 @@ TEST_CASE("a member is not ready until a seed has responded", "[readiness]") {
   member.on_event([&](const readiness_event& change) {
     if (change.readiness) members_when_ready.set_value(member.ring().size());
   });
-  member.start().serve();
+  member.serve();
   CHECK_THAT(member.readiness().reason, ContainsSubstring("a response from its seeds"));
   member.update({.metadata = "the protocol's thread has run"});
   CHECK_FALSE(member.readiness());
@@ -124,7 +123,7 @@ TEST_CASE("a member that may start alone still waits 10 s if its seeds' ports ar
   options.quorum = 1;
   cluster member(options);
   const auto began = std::chrono::steady_clock::now();
-  CHECK(start_serving(member).join().error() == lifering::errc::no_seed_responded);
+  CHECK(monitor(start_serving(member)).join().error() == lifering::errc::no_seed_responded);
   CHECK(eventually([&] { return member.readiness().ready; }));
   CHECK(std::chrono::steady_clock::now() - began >= 10s);
 }
@@ -149,9 +148,9 @@ TEST_CASE("a join() after the automatic join of start() doesn't log the join a s
     lines += line == "Joined the cluster.";
   };
   cluster member(options);
-  member.start().serve();
+  member.serve();
   REQUIRE(eventually([&] { return lines == 1; }));
-  member.join().or_throw();
+  monitor(member).join().or_throw();
   member.stop();
   CHECK(lines == 1);
 }

@@ -114,13 +114,13 @@ TEST_CASE("update() rejects a weight that is too large for the placement", "[rol
 TEST_CASE("tombstones() lists failed and left members, and force_leave() turns failed into left",
           "[role]") {
   cluster first(member_options("a"));
-  first.start().serve();
+  first.serve();
   CHECK(monitor(first).tombstones().empty());
   {
     cluster crashes(member_options("crashed"));
-    start_serving(crashes).join(seeds_of(first)).or_throw();
+    monitor(start_serving(crashes)).join(seeds_of(first)).or_throw();
     cluster leaves(member_options("gone"));
-    start_serving(leaves).join(seeds_of(first)).or_throw();
+    monitor(start_serving(leaves)).join(seeds_of(first)).or_throw();
     leaves.leave().or_throw();
   }
   REQUIRE(eventually([&] { return monitor(first).tombstones().size() == 2; }));

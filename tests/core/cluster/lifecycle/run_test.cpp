@@ -56,7 +56,7 @@ TEST_CASE("run() returns 0 after a leave, and 2 with a log line after stop()", "
 TEST_CASE("run() returns at once if the member has already ended", "[run]") {
   cluster member(member_options("a"));
   const bool leaves = GENERATE(true, false);
-  leaves ? member.start().leave().or_throw() : member.stop();
+  leaves ? member.leave().or_throw() : member.stop();
   CHECK(member.run() == (leaves ? 0 : 2));
 }
 
@@ -64,7 +64,7 @@ TEST_CASE("if the port is in use, run() logs that and returns 2", "[run]") {
   cluster first(member_options("first"));
   log_recorder log;
   auto options = logged_to(log);
-  options.bind = seeds_of(first.start()).front();
+  options.bind = seeds_of(lifering::detail::open_port(first)).front();
   cluster member(options);
   CHECK(member.run() == 2);
   CHECK(log.contains(options.bind));
@@ -73,7 +73,7 @@ TEST_CASE("if the port is in use, run() logs that and returns 2", "[run]") {
 TEST_CASE("if a seed rejects the member, run() returns 2, and logs neither a retry nor a handoff",
           "[run]") {
   cluster seed(member_options("seed"));
-  seed.start().serve();
+  seed.serve();
   log_recorder log;
   auto options = logged_to(log);
   options.level = lifering::log_level::info;
@@ -108,9 +108,9 @@ TEST_CASE("run() throws if a listener or a callback calls it", "[run]") {
   const auto call_run = [&] { thrown.set_value(thrown_by([&] { return member.run(); })); };
   if (GENERATE(true, false)) {
     member.on_event([&](const lifering::end_event&) { call_run(); });
-    member.start().leave(ignore_result);
+    member.leave(ignore_result);
   } else {
-    call_later(member.start(), call_run);
+    call_later(lifering::detail::open_port(member), call_run);
   }
   CHECK(error.get() == errc::would_deadlock);
   member.stop();  // Waits for the listener.
@@ -122,6 +122,15 @@ TEST_CASE("run() rejects an invalid health timeout, and may then be called again
                     Catch::Matchers::ContainsSubstring("health_timeout is 0 ms"));
   const background_run run(member);
   CHECK(reaches(member, member_phase::serving));
+}
+
+TEST_CASE("run() throws if start() or serve() would defeat its health check", "[run]") {
+  cluster member(member_options("a"));
+  GENERATE(true, false) ? member.start().or_throw() : member.serve();
+  CHECK_THROWS_WITH(member.run({.is_healthy = [] { return false; }}),
+                    Catch::Matchers::ContainsSubstring("listen for a readiness_event"));
+  member.leave().or_throw();
+  CHECK(member.run() == 0);
 }
 
 TEST_CASE("a member takes keys only while its health check passes", "[run][long]") {

@@ -66,7 +66,7 @@ class black_hole {
 TEST_CASE("a join with thirty unreachable seeds and one live seed takes less than two seconds",
           "[cluster][addresses]") {
   cluster good(member_options("good"));
-  good.start().serve();
+  good.serve();
   std::vector<std::unique_ptr<black_hole>> holes;
   std::vector<std::string> seeds;
   for (int i = 0; i < 30; ++i) {
@@ -83,9 +83,9 @@ TEST_CASE("a join with thirty unreachable seeds and one live seed takes less tha
   const auto time_to_join = [&] {
     options.name = "joiner " + std::to_string(++attempts);
     cluster joiner(options);
-    joiner.start().serve();
+    joiner.serve();
     const auto begin = std::chrono::steady_clock::now();
-    CHECK(joiner.join(seeds, 20s));
+    CHECK(monitor(joiner).join(seeds, 20s));
     const auto took = std::chrono::steady_clock::now() - begin;
     CHECK(find_member(joiner, "good"));
     return took;
@@ -96,7 +96,7 @@ TEST_CASE("a join with thirty unreachable seeds and one live seed takes less tha
 TEST_CASE("a member joins through a seed that is given as a DNS SRV name", "[cluster][addresses]") {
   name_server names;
   cluster seed(member_options("seed"));
-  seed.start().serve();
+  seed.serve();
   names.add_v4("seed.test", "127.0.0.1");
   names.add_service("_lifering._udp.shop.test", 0, 0, monitor(seed).local_address().port,
                     "seed.test");
@@ -105,8 +105,8 @@ TEST_CASE("a member joins through a seed that is given as a DNS SRV name", "[clu
   auto options = member_options("joiner");
   options.name_server = names.address();
   cluster joiner(options);
-  joiner.start().serve();
-  CHECK(joiner.join({text}));
+  joiner.serve();
+  CHECK(monitor(joiner).join({text}));
   CHECK(monitor(joiner).wait_for(2, patience));
 }
 
@@ -114,13 +114,13 @@ TEST_CASE("a seed name that doesn't resolve is looked up again until the member 
           "[cluster][addresses]") {
   name_server names;
   cluster seed(member_options("seed"));
-  seed.start().serve();
+  seed.serve();
   auto options = member_options("joiner");
   options.name_server = names.address();
   cluster joiner(options);
-  joiner.start().serve();
+  joiner.serve();
   const auto port = std::to_string(monitor(seed).local_address().port);
-  CHECK(joiner.join({"late.test:" + port}).error() == errc::no_seed_responded);
+  CHECK(monitor(joiner).join({"late.test:" + port}).error() == errc::no_seed_responded);
   names.add_v4("late.test", "127.0.0.1");
   CHECK(monitor(joiner).wait_for(2, patience));
 }
@@ -134,7 +134,7 @@ TEST_CASE("an advertised host name is resolved to its address, and start() fails
   options.advertise = "node.test";
   options.bind = "0.0.0.0:0";
   cluster named(options);
-  named.start().serve();
+  named.serve();
   CHECK(named.self().address.to_string() ==
         "198.51.100.7:" + std::to_string(monitor(named).local_address().port));
   options.advertise = "absent.test:80";
@@ -170,7 +170,7 @@ TEST_CASE("new members wait for a name that lists only ready pods, and say so",
   options.name_server = names.address();
   options.seeds = {"pods.test"};
   cluster member(options);
-  member.serve_when_joined().or_throw();
+  member.start().or_throw();
   CHECK_FALSE(member.owner("key"));
   for (const char* part : {"these seeds don't respond: pods.test (", "publishNotReadyAddresses"})
     CHECK_THAT(member.readiness().reason, Catch::Matchers::ContainsSubstring(part));
@@ -181,24 +181,24 @@ TEST_CASE("a member neither accepts traffic from nor connects to an address outs
   auto options = member_options("closed");
   options.allow = {"10.0.0.0/8", "127.0.0.2"};
   cluster closed(options);
-  closed.start().serve();
+  closed.serve();
   cluster outside(member_options("outside"));
-  outside.start().serve();
-  CHECK(outside.join(seeds_of(closed), 1s).error() == errc::no_seed_responded);
+  outside.serve();
+  CHECK(monitor(outside).join(seeds_of(closed), 1s).error() == errc::no_seed_responded);
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
   CHECK(stat(closed, "streams_accepted") == 0);
 
   // Nor are connections opened to an address outside of them.
-  CHECK(closed.join(seeds_of(outside), 1s).error() == errc::no_seed_responded);
+  CHECK(monitor(closed).join(seeds_of(outside), 1s).error() == errc::no_seed_responded);
   CHECK(outside.members().size() == 1);
   CHECK(stat(outside, "streams_accepted") == 0);
 
   auto inside_options = member_options("inside");
   inside_options.bind = "127.0.0.2:0";
   cluster inside(inside_options);
-  inside.start().serve();
-  CHECK(inside.join(seeds_of(closed)));
+  inside.serve();
+  CHECK(monitor(inside).join(seeds_of(closed)));
   CHECK(monitor(closed).wait_for(2, patience));
   // Only a stream that comes from the bound address gets as far as this rejection.
   CHECK(messenger(inside).send_reliably("closed", "hello").error() == errc::not_listening);
@@ -209,16 +209,16 @@ TEST_CASE("a member outside options::allow is not admitted even through an allow
   auto options = member_options("closed");
   options.allow = {"127.0.0.1"};
   cluster closed(options);
-  closed.start().serve();
+  closed.serve();
   cluster friendly(member_options("friendly"));
-  friendly.start().serve();
+  friendly.serve();
   auto far_options = member_options("far");
   far_options.bind = "127.0.0.3:0";
   cluster far(far_options);
-  far.start().serve();
-  REQUIRE(far.join(seeds_of(friendly)));
+  far.serve();
+  REQUIRE(monitor(far).join(seeds_of(friendly)));
   REQUIRE(monitor(friendly).wait_for(2, patience));
-  REQUIRE(closed.join(seeds_of(friendly)));
+  REQUIRE(monitor(closed).join(seeds_of(friendly)));
   CHECK(monitor(closed).wait_for(2, patience));
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK_FALSE(find_member(closed, "far"));

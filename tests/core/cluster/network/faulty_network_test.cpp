@@ -93,8 +93,9 @@ struct long_named_member : memory_member {
         }()) {}
 
   bool join() {
-    auto error =
-        member->join({host_address(1).to_string(), host_address(2).to_string()}, patience).error();
+    auto error = monitor(*member)
+                     .join({host_address(1).to_string(), host_address(2).to_string()}, patience)
+                     .error();
     return !error;
   }
 

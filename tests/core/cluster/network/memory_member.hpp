@@ -32,7 +32,7 @@ struct memory_member {
       const std::lock_guard lock(mutex);
       messages.push_back(message.payload);
     });
-    member->start().serve();
+    member->serve();
   }
 
   static lifering::options options_of(const std::shared_ptr<memory_network>& network,

@@ -84,7 +84,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   replay_target four(network, 4, keys);
   const std::vector<replay_target*> all{&one, &two, &three, &four};
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({host_address(1).to_string()}));
+    REQUIRE(monitor(*each->member).join({host_address(1).to_string()}));
   for (auto* each : all)
     REQUIRE(monitor(*each->member).wait_for(4, patience));
 
@@ -172,7 +172,7 @@ TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") 
   const auto network = std::make_shared<memory_network>();
   replay_target one(network, 1, keys);
   replay_target two(network, 2, keys);
-  REQUIRE(two.member->join({host_address(1).to_string()}));
+  REQUIRE(monitor(*two.member).join({host_address(1).to_string()}));
   REQUIRE(monitor(*one.member).wait_for(2, patience));
   for (int round = 0; round < 5; ++round) {
     const std::string text = "reliable " + std::to_string(round);

@@ -40,7 +40,7 @@ TEST_CASE("members join, exchange messages and detect failures over a transport 
   memory_member three(network, 3, keys);
   memory_member four(network, 4, keys);
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({host_address(1).to_string()}));
+    REQUIRE(monitor(*each->member).join({host_address(1).to_string()}));
   for (auto* each : {&one, &two, &three, &four})
     REQUIRE(monitor(*each->member).wait_for(4, patience));
   CHECK(open_sockets() == sockets_before);
@@ -87,7 +87,7 @@ TEST_CASE(
   const auto network = std::make_shared<memory_network>();
   memory_member one(network, 1);
   memory_member two(network, 2);
-  one.member->join({host_address(2).to_string()}).or_throw();
+  monitor(*one.member).join({host_address(2).to_string()}).or_throw();
   REQUIRE(monitor(*two.member).wait_for(2, patience));
   network->loses_responses = true;
   const auto sent = messenger(*one.member).send_reliably("member-2", "hello");
@@ -103,7 +103,8 @@ TEST_CASE("streams time out even if the transport never reports anything", "[tra
   memory_member one(std::move(options));
   memory_member two(network, 2);
   // On a busy machine the join may need more than the short timeout.
-  REQUIRE(eventually([&] { return two.member->join({host_address(1).to_string()}).has_value(); }));
+  REQUIRE(eventually(
+      [&] { return monitor(*two.member).join({host_address(1).to_string()}).has_value(); }));
 
   SECTION("a connection attempt that never completes times out") {
     REQUIRE(monitor(*one.member).wait_for(2, patience));
@@ -168,7 +169,7 @@ TEST_CASE("start() reports why a transport can't be opened, and can be retried",
   auto second = memory_member::options_of(network, 1);
   std::optional<lifering::cluster> one(std::in_place, std::move(first));
   lifering::cluster two(std::move(second));
-  one->start().serve();
+  one->serve();
   const auto found = start_problem(two);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
@@ -192,7 +193,7 @@ TEST_CASE("a stop() during start() returns only when the transport is closed", "
     std::atomic<bool> begun = false;
     std::thread starter([&] {
       begun = true;
-      thrown_by([&] { first.start(); });  // It may find the object stopped.
+      lifering::detail::open_port(first);  // It may find the object stopped.
     });
     while (!begun)
       std::this_thread::yield();

@@ -209,7 +209,7 @@ struct mixed_cluster {
     if (!members.empty()) options.seeds = seeds_of(members.rbegin()->second);
     options.transport = std::make_shared<rewriting_transport>(options.transport, rewrite);
     lifering::cluster& started = members.try_emplace(name, options).first->second;
-    started.start().serve();
+    started.serve();
     return started;
   }
 
@@ -295,7 +295,8 @@ TEST_CASE(
     packet[oldest_reader_at] = ++packet[version_at];
     return packet;
   });
-  CHECK(too_new.join(seeds_of(running), patience).error() == lifering::errc::wrong_version);
+  CHECK(monitor(too_new).join(seeds_of(running), patience).error() ==
+        lifering::errc::wrong_version);
   CHECK(eventually([&] {
     return std::ranges::count(lifering::extension(running).rejections(),
                               make_error_code(lifering::errc::wrong_version),

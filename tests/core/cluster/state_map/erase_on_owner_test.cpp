@@ -37,7 +37,7 @@ struct three_members {
         b(options("b", probe_interval)),
         c(options("c", probe_interval)) {
     for (cluster* each : {&a, &b, &c})
-      each->start().serve();
+      each->serve();
     await_ring_size(3);
   }
 
@@ -352,8 +352,6 @@ TEST_CASE("an erasure requires a unique name, a running member, and a valid key 
   CHECK(thrown_by([&] { cart_map(member, {.name = std::string(65, 'x')}); }) ==
         errc::invalid_option);
   CHECK(thrown_by([&] { (void)cart_map(member).erase_on_owner("key"); }) == errc::invalid_option);
-  CHECK(thrown_by([&] { (void)map.erase_on_owner("key"); }) == errc::not_started);
-  member.start();
   CHECK(map.erase_on_owner("key").error() == errc::unreachable);
   member.serve();
   CHECK(map.erase_on_owner("").error() == errc::empty_key);

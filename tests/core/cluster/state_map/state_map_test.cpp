@@ -20,7 +20,7 @@ using int_map = lifering::state_map<int>;
 using int_lock = lifering::result<lifering::state_lock<int>>;
 
 struct lone_member {
-  lone_member() { member.start().serve(); }
+  lone_member() { member.serve(); }
 
   lifering::testing::network network;
   lifering::cluster member{network.options("a")};
