@@ -79,7 +79,7 @@ launch() {
 start() {
   local name=$1
   launch "$name" "$agent" --name "$name" --bind "${address[$name]}" --cluster demo --profile local --quit-on-eof \
-    ${stay:+--control "${control[$name]}"} --join "${address[cache-1]}" --join "${address[cache-2]}"
+    ${stay:+--control "${control[$name]}"} --seeds "${address[cache-1]},${address[cache-2]}"
   within 10 is_ready_or_exited "$name" || true
   if has_exited "${pid[$name]}" || ! is_ready "$name"; then
     echo "$name failed to start:"
@@ -333,7 +333,7 @@ The cluster stays up until Ctrl-C. Open http://${control[cache-1]}/ and try in a
   $lifering drain --wait --at ${control[cache-2]}
   $lifering uncordon --at ${control[cache-2]}
   kill -KILL ${pid[cache-4]}   # cache-4 crashes, and the next line brings it back
-  $agent --name cache-4 --bind ${address[cache-4]} --cluster demo --profile local --control ${control[cache-4]} --join ${address[cache-1]}
+  $agent --name cache-4 --bind ${address[cache-4]} --cluster demo --profile local --control ${control[cache-4]} --seeds ${address[cache-1]}
 EOF
   while sleep 0.5; do :; done
 }

@@ -14,8 +14,8 @@ std::string new_key() {
 }
 
 lifering::options with_key(lifering::options options, const std::string& key) {
-  options.keys = std::make_shared<lifering::keyring>();
-  options.keys->add(key);  // In production: options.keys->add_file(path).or_throw();
+  options.keyring = std::make_shared<lifering::keyring>();
+  options.keyring->add(key);  // In production: options.keyring->add_file(path).or_throw();
   return options;
 }
 

@@ -31,7 +31,7 @@ def start(name, mode, **more):
     settings = {"NAME": name, "CLUSTER": "one-ring", "BIND": GOSSIP + name, "CONTROL": CONTROL + name, "CONTROL_TOKEN": TOKEN,
                 "SERVICE": HTTP + name, "NAMED_SERVICE": f"grpc={GRPC}{name}", "LOG": "error", "TOLERATED_OUTAGE": "10000", **more}
     if name != "0":
-        settings["JOIN"] = GOSSIP + "0"
+        settings["SEEDS"] = GOSSIP + "0"
     running[name] = processes.start([MEMBER, mode], env={f"LIFERING_{key}": value for key, value in settings.items()})
     if mode == "all":
         with_components.add(name)

@@ -24,7 +24,7 @@ trap 'stop_all; rm -r "$work"' EXIT
 
 # start N SEED [OPTION...]
 start() {
-  "$program" --name "$1" --cluster bench --clients "$host:1140$1" --bind "$host:1141$1" --join "$host:1141$2" \
+  "$program" --name "$1" --cluster bench --clients "$host:1140$1" --bind "$host:1141$1" --seeds "$host:1141$2" \
     --memory 1024 "${@:3}" >"$work/out" 2>>"$work/log" &
   pids[$1]=$!
   until sleep 0.05 && grep -q ready "$work/out"; do kill -0 $!; done

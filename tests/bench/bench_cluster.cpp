@@ -203,7 +203,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     options.bind = "127.0.0.1:" + std::to_string(plan_.port + i);
     options.level = lifering::log_level::off;
     options.limits.streams_per_source = options.limits.streams;  // All come from one address.
-    if (plan_.encryption != 0) options.keys = keys;
+    if (plan_.encryption != 0) options.keyring = keys;
     auto& one = members_[i];
     one.cluster = threads_.make_member(options);
     one.cluster->on_event(

@@ -26,7 +26,7 @@ class Agent:
         self.responses, self.request_lock = queue.Queue(), threading.Lock()
         self.process = subprocess.Popen(
             [given.agent, "--name", self.name, "--cluster", "bench", "--bind", f"127.0.0.1:{20000 + number}",
-             "--join", "127.0.0.1:20000", "--log", "warning" if number else "error", *flags],
+             "--seeds", "127.0.0.1:20000", "--log", "warning" if number else "error", *flags],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         threading.Thread(target=self.read, daemon=True).start()
 

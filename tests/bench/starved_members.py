@@ -27,7 +27,7 @@ from servers import wait_until
 def start_clusters(agent, memberlist, size, clusters):
     def command(kind, name, port, seed):
         if kind == "lifering":
-            return [agent, "--name", name, "--cluster", "bench", "--bind", f"127.0.0.1:{port}", "--join", seed, "--log", "error"]
+            return [agent, "--name", name, "--cluster", "bench", "--bind", f"127.0.0.1:{port}", "--seeds", seed, "--log", "error"]
         return [memberlist, "-name", name, "-port", str(port), "-join", seed, "-configuration", kind]
 
     for number, kind in enumerate(RUNS):

@@ -23,7 +23,7 @@ SEED = f"{NODE}:20000"
 
 def measure(program, members, hosts, flags, agents):
     def command(name, address):
-        return [program, "--name", name, "--cluster", "bench", "--bind", address, "--join", SEED, "--log", "error", *flags]
+        return [program, "--name", name, "--cluster", "bench", "--bind", address, "--seeds", SEED, "--log", "error", *flags]
 
     namespaces.isolate()
     namespaces.make_bridge()

@@ -41,7 +41,7 @@ class Clusters:
         name, port = f"m{number}", PORTS[transport]
         agent = Agent(name, self.hosts[number].inside(
             self.given.agent, "--name", name, "--cluster", "bench", "--transport", transport, "--bind", f"[::]:{port}",
-            "--join", f"{self.hosts[0].ip}:{port}", "--key-file", KEY_FILE, "--log", "error"))
+            "--seeds", f"{self.hosts[0].ip}:{port}", "--key-file", KEY_FILE, "--log", "error"))
         self.cleanup.callback(agent.process.kill)
         time.sleep(0.05)
         return agent

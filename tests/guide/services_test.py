@@ -106,7 +106,7 @@ the profile of garbled, loaded by shop-2
 def check_cache_page():
     for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "cache_node_options::bind"), (8080, "options::service"):
         with socket.create_server(("127.0.0.9", port)):
-            code, text = shell("LIFERING_CONTROL= LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_JOIN=127.0.0.9 INSTANCE_IP=127.0.0.9 "
+            code, text = shell("LIFERING_CONTROL= LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_SEEDS=127.0.0.9 INSTANCE_IP=127.0.0.9 "
                                f"timeout {PATIENCE} build/user_cache 2>&1")
         assert code == 2 and f"127.0.0.9:{port}" in text and option in text, f"the port {port} is in use, but the program printed: {text}"
 

@@ -76,7 +76,7 @@ def is_listening(port):
 
 
 def start_example(cleanup, bin_directory, example, database):
-    environment = CLEAN_ENVIRONMENT | {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_JOIN": PEER_ADDRESS,
+    environment = CLEAN_ENVIRONMENT | {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_SEEDS": PEER_ADDRESS,
                                        "INSTANCE_IP": "127.0.0.1", "DATABASE": database}
     arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
     directory = cleanup.enter_context(tempfile.TemporaryDirectory())

@@ -183,7 +183,7 @@ TEST_CASE("with an MTU of 1280, metadata and large messages are still delivered"
   for (std::size_t host = 0; host < net.size(); ++host) {
     all.push_back(start_on(net, host, 'n' + std::to_string(host),
                            host == 0 ? words{} : words{net.address(0)},
-                           {"--meta", long_text(500, static_cast<unsigned>(host))}));
+                           {"--metadata", long_text(500, static_cast<unsigned>(host))}));
   }
   check_agreement_within(all, 8, heal_bound);
   for (const std::size_t size : {std::size_t{510}, std::size_t{512}}) {
@@ -213,7 +213,7 @@ TEST_CASE(
   for (std::size_t host = 0; host < 3; ++host)
     net.set(host, "route add 10.78.0.0/16 via 10.77.0.4\n");
   const auto meta = [](std::size_t i) {
-    return words{"--meta", long_text(500, static_cast<unsigned>(i))};
+    return words{"--metadata", long_text(500, static_cast<unsigned>(i))};
   };
   agents all;
   for (std::size_t host = 0; host < 3; ++host) {

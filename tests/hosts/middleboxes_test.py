@@ -25,7 +25,7 @@ class Member:
         self.output, self.control = pathlib.Path(f"/run/output{number}"), f"/run/control{number}.sock"
 
     def start(self, *options):
-        words = f"--name {self.name} --cluster test --advertise {self.host.ip} --transport tcp --control {self.control} --join 10.9.0.1"
+        words = f"--name {self.name} --cluster test --advertise {self.host.ip} --transport tcp --control {self.control} --seeds 10.9.0.1"
         servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), *options),
                       stdin=subprocess.PIPE, stdout=self.output.open("w"), stderr=self.log.open("w"))
 

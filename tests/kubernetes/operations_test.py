@@ -132,7 +132,7 @@ def rotate_key(workload):
 def start_second_cluster(shop):
     """Runs a pod that is its own seed, and waits for no peer. It has no labels, so it gets no requests."""
     spec = json.loads(sh(f"kubectl get {shop.resource} -o jsonpath={{.spec.template.spec}}"))
-    spec["containers"][0]["env"] += [{"name": "LIFERING_JOIN", "value": "$(INSTANCE_IP)"},
+    spec["containers"][0]["env"] += [{"name": "LIFERING_SEEDS", "value": "$(INSTANCE_IP)"},
                                      {"name": "LIFERING_QUORUM", "value": "0"}]
     sh("kubectl create -f -; kubectl wait --for condition=Ready pod/stray --timeout 5m; kubectl delete pod stray",
        json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "stray"}, "spec": spec}))

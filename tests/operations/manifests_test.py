@@ -119,7 +119,7 @@ class Manifests(unittest.TestCase):
 
     def test_the_seeds_are_a_headless_service_and_one_whose_address_never_changes(self):
         for name in WORKLOADS:
-            seeds = re.findall(r'(?:--join=|"LIFERING_JOIN", "value": ")([^"]+)', json.dumps(first_pod(self.objects[name])))
+            seeds = re.findall(r'(?:--seeds=|"LIFERING_SEEDS", "value": ")([^"]+)', json.dumps(first_pod(self.objects[name])))
             addresses = {each["metadata"]["name"]: each["spec"].get("clusterIP", "assigned")
                          for each in of_kind(self.objects[name], "Service") if each["spec"].get("publishNotReadyAddresses")}
             self.assertEqual([addresses[seed] for seed in ",".join(seeds).split(",")], ["None", "assigned"], name)

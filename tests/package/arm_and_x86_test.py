@@ -33,8 +33,8 @@ class Agent:
     def __init__(self, number, placement):
         self.name, weight, command = MEMBERS[number]
         self.process = subprocess.Popen(
-            [*command, "--name", self.name, "--cluster", "mixed", "--bind", f"{HOST}:{7001 + number}", "--join", f"{HOST}:7001",
-             "--join", f"{HOST}:7002", "--key-file", "key", "--placement", placement, "--weight", weight, "--zone", f"zoné{number // 2}",
+            [*command, "--name", self.name, "--cluster", "mixed", "--bind", f"{HOST}:{7001 + number}", "--seeds", f"{HOST}:7001",
+             "--seeds", f"{HOST}:7002", "--key-file", "key", "--placement", placement, "--weight", weight, "--zone", f"zoné{number // 2}",
              "--tolerated-outage", "20000", "--log", "error"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8", bufsize=1)
 
     def query(self, command):

@@ -75,7 +75,7 @@ class Case(unittest.TestCase):
 
     def start_two(self):
         a = Agent(self, "a")
-        b = Agent(self, "b", "--join", a.address)
+        b = Agent(self, "b", "--seeds", a.address)
         eventually(lambda: all(each.send_command("agreement")["agreement"]["agreeing"] == 1 for each in (a, b)))
         return a, b
 
@@ -173,20 +173,20 @@ class Commands(Case):
 class Service(Case):
     def test_a_start_completes_when_the_member_has_joined_serves_alone_or_waits_for_peers(self):
         first = Agent(self, "first")
-        for agent in (first, Agent(self, "joiner", "--join", first.address), Agent(self, "waiting", "--join", NO_SEED),
-                      Agent(self, "own-seed", "--bind", f"{HOST}:7946", "--join", f"{HOST}:7946"),
-                      Agent(self, "below-quorum", "--quorum", "2"), Agent(self, "both", "--quorum", "2", "--join", NO_SEED)):
+        for agent in (first, Agent(self, "joiner", "--seeds", first.address), Agent(self, "waiting", "--seeds", NO_SEED),
+                      Agent(self, "own-seed", "--bind", f"{HOST}:7946", "--seeds", f"{HOST}:7946"),
+                      Agent(self, "below-quorum", "--quorum", "2"), Agent(self, "both", "--quorum", "2", "--seeds", NO_SEED)):
             eventually(lambda: agent.has_reported("READY=1"), agent.stderr.read_text)
         eventually(lambda: first.has_reported("STATUS=joined"))
 
     def test_a_start_does_not_complete_if_the_seeds_are_of_another_cluster(self):
-        foreign = Agent(self, "foreign", "--cluster", "other", "--join", Agent(self, "seed").address)
+        foreign = Agent(self, "foreign", "--cluster", "other", "--seeds", Agent(self, "seed").address)
         eventually(lambda: "waiting to start a cluster" in foreign.stderr.read_text(), foreign.stderr.read_text)
         foreign.quit()
         self.assertFalse(foreign.has_reported("READY=1"))
 
     def test_a_late_join_is_logged_once_and_a_member_that_never_joined_claims_no_leave(self):
-        never, late = (Agent(self, name, "--log", "info", "--join", seed) for name, seed in (("never", NO_SEED), ("late", f"{HOST}:7945")))
+        never, late = (Agent(self, name, "--log", "info", "--seeds", seed) for name, seed in (("never", NO_SEED), ("late", f"{HOST}:7945")))
         for agent in never, late:
             eventually(lambda: "No seed has responded" in agent.stderr.read_text())
         Agent(self, "seed", "--bind", f"{HOST}:7945")
@@ -226,7 +226,7 @@ class Service(Case):
 
     def test_a_member_with_a_duplicate_name_waits_until_the_name_is_available(self):
         first = Agent(self, "first")
-        second = Agent(self, "second", "--name", "first", "--join", first.address, "--quorum", "1")
+        second = Agent(self, "second", "--name", "first", "--seeds", first.address, "--quorum", "1")
         eventually(lambda: f"Name conflict: the process at {first.address}" in second.stderr.read_text())
         eventually(lambda: second.send_command("members")["members"] == [])
         first.process.kill()
@@ -259,7 +259,7 @@ class Service(Case):
         script = f'exec 3<&0 <>{os.ttyname(terminal)} 2>&0; set -m; "$@" & read <&3; fg >/dev/null'
         a = Agent(self, "a", prefix=["setsid", "bash", "-c", script, "bash"])
         self.addCleanup(os.write, keyboard, b"quit\n")
-        b = Agent(self, "b", "--join", a.address)
+        b = Agent(self, "b", "--seeds", a.address)
         eventually(lambda: b.send_command("agreement")["agreement"]["agreeing"] == 1)
         self.assertEqual(a.responses(), [])
         self.assertIn("connectivity", a.send_command("fg"))
@@ -294,7 +294,7 @@ class Flags(Case):
             self.assertRegex(line, r"^(  --[a-z-]+( \S+)?|(  --.{17}| {21}) \S.{0,77})$")
         self.assertIn("\n  --quit-on-eof       exit when stdin is closed\n", flags)
         helps = dict(re.findall(r"--([a-z-]+)(.*?)(?=\n  --)", "\n" + flags, re.S))
-        self.assertEqual([" ".join(helps[name].split()).endswith("; may be repeated") for name in ("join", "zone")], [True, False])
+        self.assertEqual([" ".join(helps[name].split()).endswith("; may be repeated") for name in ("seeds", "zone")], [True, False])
         self.assertNotRegex(flags, r"(?m)^  --\S+( \S+)?\n  --", "a flag without a help text is listed")
 
     def test_keygen_prints_one_new_key(self):
@@ -316,7 +316,7 @@ class Flags(Case):
 
     def test_a_configuration_file_accepts_underscores_in_names_and_single_or_double_quotes(self):
         config = self.directory / "config"
-        config.write_text("""not_ready = true\nmeta = 'a "#" b'  # [::1]:1 needs no quotes here.\nservice = "[::1]:80"\n""")
+        config.write_text("""not_ready = true\nmetadata = 'a "#" b'  # [::1]:1 needs no quotes here.\nservice = "[::1]:80"\n""")
         member = Agent(self, "a", "--config", config).send_command("members")["members"][0]
         self.assertEqual((member["phase"], member["meta"], member["service"]), ("joining", 'a "#" b', "[::1]:80"))
 

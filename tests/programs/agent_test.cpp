@@ -109,7 +109,7 @@ TEST_CASE("a paused process is reported as failed, and rejoins when it resumes",
 }
 
 TEST_CASE("metadata and weight changes at run time reach other members", "[agent]") {
-  auto all = form_cluster(3, {"--meta", "before", "--zone", "z1"});
+  auto all = form_cluster(3, {"--metadata", "before", "--zone", "z1"});
   CHECK(all[1]->run_command("set-meta after all")["ok"].boolean());
   const auto updated = all[0]->wait_for_event("updated", "n1");
   CHECK(updated["member"]["meta"].text() == "after all");

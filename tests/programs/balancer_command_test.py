@@ -26,7 +26,7 @@ def status():
 def start(number):
     backend = stack.enter_context(subprocess.Popen([ROUTE_TENANTS], cwd=directory, stderr=subprocess.DEVNULL, env=os.environ | {
         "INSTANCE_IP": HOST, "LIFERING_NAME": f"n{number}", "LIFERING_CLUSTER": "shop", "LIFERING_BIND": f"{HOST}:{7000 + number}",
-        "LIFERING_JOIN": f"{HOST}:7000", "LIFERING_SERVICE": f"{HOST}:{8000 + number}", "LIFERING_CONTROL": f"{HOST}:{7100 + number}",
+        "LIFERING_SEEDS": f"{HOST}:7000", "LIFERING_SERVICE": f"{HOST}:{8000 + number}", "LIFERING_CONTROL": f"{HOST}:{7100 + number}",
         "MIN_LOAD": "1", "INTERVAL_MS": "500"}))
     stack.callback(backend.kill)
 

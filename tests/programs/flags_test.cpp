@@ -45,14 +45,14 @@ TEST_CASE("the command line overrides the environment, which overrides the confi
     cluster = test
     bind = "127.0.0.1:0"
     zone = "of-file"
-    meta = "of-file"
+    metadata = "of-file"
     service = "of-file"
     not-ready = true
     named-service = ["a=of-file", "b=of-file"]
   )");
   const auto all_three =
       own_member({"LIFERING_CONFIG=" + file.path(), "LIFERING_NAME=of-environment",
-                  "LIFERING_META=", "LIFERING_ZONE=of-environment", "LIFERING_NOT_READY=false",
+                  "LIFERING_METADATA=", "LIFERING_ZONE=of-environment", "LIFERING_NOT_READY=false",
                   "LIFERING_NAMED_SERVICE=c=1,d=2"},
                  {"--name", "of-command-line", "--service=", "--weight", "2"});
   CHECK(all_three["name"].text() == "of-command-line");
@@ -73,7 +73,7 @@ TEST_CASE("the command line overrides the environment, which overrides the confi
 TEST_CASE("special characters in a value are preserved from the command line, environment and file",
           "[flags]") {
   const std::string value = GENERATE("a b, c", "{node}#{i} # it's", "[a,b]", "{}", "--zone", "k=v");
-  const scratch_file file("# It's a comment.\nmeta = \"" + value + "\"  # And \"another\".\n");
+  const scratch_file file("# It's a comment.\nmetadata = \"" + value + "\"  # And \"another\".\n");
   const auto self = own_member({"LIFERING_NAME=a", "LIFERING_BIND=127.0.0.1:0",
                                 "LIFERING_CLUSTER=test", "LIFERING_ZONE=" + value},
                                {"--config", file.path(), "--service=" + value});
@@ -108,8 +108,8 @@ TEST_CASE("an invalid value is rejected with an error that identifies its source
   CHECK_THAT(
       error_for({"LIFERING_WEIGHT=heavy"}, {}),
       ContainsSubstring("LIFERING_WEIGHT: expected 0, or") && ContainsSubstring("\"heavy\""));
-  CHECK_THAT(error_for({"LIFERING_JOIN=a:1,b:x"}, {}),
-             ContainsSubstring("LIFERING_JOIN: ") && ContainsSubstring("\"b:x\""));
+  CHECK_THAT(error_for({"LIFERING_SEEDS=a:1,b:x"}, {}),
+             ContainsSubstring("LIFERING_SEEDS: ") && ContainsSubstring("\"b:x\""));
   CHECK_THAT(
       error_for({"LIFERING_NOT_READY=maybe"}, {}),
       ContainsSubstring("invalid value \"maybe\"") && ContainsSubstring("expected true or false"));
@@ -123,7 +123,7 @@ TEST_CASE("an invalid value is rejected with an error that identifies its source
       {"config = other", "\"config\" in "},
       {"vnodes = many", "vnodes in "},
       {"zone = [a, b]", "accepts only one value"},
-      {"zone = a\nmeta = b\nzone = c", "accepts only one value"},
+      {"zone = a\nmetadata = b\nzone = c", "accepts only one value"},
       {"advertise = [::1]:7946\nzone = a", "must be quoted"},
   };
   for (const auto& [text, named] : rows) {

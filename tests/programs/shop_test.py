@@ -103,7 +103,7 @@ class Shop(unittest.TestCase):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.addCleanup(server.shutdown)
         self.shops.running[name] = self.shops.start(
-            [pathlib.Path(self.shops.program).with_name("lifering-agent"), "--name", name, "--cluster", "shop", "--join", HOSTS["shop-1"],
+            [pathlib.Path(self.shops.program).with_name("lifering-agent"), "--name", name, "--cluster", "shop", "--seeds", HOSTS["shop-1"],
              "--bind", f"{HOSTS[name]}:7946", "--control", f"{HOSTS[name]}:7947", "--service", f"{HOSTS[name]}:8080"],
             stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.shops.wait_for_one_ring()

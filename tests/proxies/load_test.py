@@ -36,7 +36,7 @@ def start_instance(number):
     control = f"{HOST}:{7100 + number}"
     instance = processes.start([ROUTE_TENANTS], stderr=subprocess.DEVNULL, env=os.environ | {
         "INSTANCE_IP": HOST, "LIFERING_NAME": f"n{number}", "LIFERING_CLUSTER": "shop", "LIFERING_BIND": f"{HOST}:{7000 + number}",
-        "LIFERING_JOIN": f"{HOST}:7000,{HOST}:7001", "LIFERING_SERVICE": f"{HOST}:{8080 + number}", "LIFERING_CONTROL": control,
+        "LIFERING_SEEDS": f"{HOST}:7000,{HOST}:7001", "LIFERING_SERVICE": f"{HOST}:{8080 + number}", "LIFERING_CONTROL": control,
         "MAX_WIDTH": "8", "MIN_LOAD": "10", "INTERVAL_MS": "1500"})
     if number > 0:  # The first waits for the second seed.
         eventually(lambda: fetch(control, "/ready")[0] == 200, lambda: f"n{number} did not start")

@@ -1,7 +1,7 @@
 // The encryption keys of a cluster.
 //
-//     options.keys = std::make_shared<lifering::keyring>();
-//     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
+//     options.keyring = std::make_shared<lifering::keyring>();
+//     options.keyring->add_file("/etc/shop/lifering.keys").or_throw();
 //
 // Gossip, messages and the cache's traffic are then encrypted and authenticated, and replays are
 // rejected. Gossip and messages use XChaCha20-Poly1305, and the cache uses ChaCha20-Poly1305. All
@@ -46,9 +46,9 @@ LIFERING_API std::string_view to_string(encryption_mode mode) noexcept;
 /// Reads `off`, `accept` or `require`. Returns nothing for any other text.
 LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept;
 
-/// A member's encryption keys and mode, for `options::keys`. The first, *primary* key encrypts, and
-/// all keys decrypt. To rotate, add() the new key on every member, then use() it everywhere, and
-/// then remove() the old one. A change applies within about a second.
+/// A member's encryption keys and mode, for `options::keyring`. The first, *primary* key encrypts,
+/// and all keys decrypt. To rotate, add() the new key on every member, then use() it everywhere,
+/// and then remove() the old one. A change applies within about a second.
 ///
 /// It is thread-safe. Keys are kept out of logs, core dumps and, where possible, swap. Functions
 /// without a `result` throw errc::invalid_option for a wrong argument, and change nothing.

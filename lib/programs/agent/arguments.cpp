@@ -72,12 +72,12 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
       {"quit-on-eof", "", "exit when stdin is closed", programs::store(result.quit_on_eof)});
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;
-  if (!result.options.keys) {
+  if (!result.options.keyring) {
     // Without encryption keys, start with an empty keyring whose mode is `off`. Adding a key later
     // then doesn't turn encryption on automatically, which would isolate this member from the
     // members that don't have the key yet.
-    result.options.keys = std::make_shared<lifering::keyring>();
-    result.options.keys->set_mode(lifering::encryption_mode::off);
+    result.options.keyring = std::make_shared<lifering::keyring>();
+    result.options.keyring->set_mode(lifering::encryption_mode::off);
   }
   programs::complete(result);
   return result;

@@ -6,8 +6,8 @@
 
 #include "common/member_flags.hpp"
 
-/// The agent's settings. `options.keys` is never null, so that encryption keys can be added while
-/// the agent runs.
+/// The agent's settings. `options.keyring` is never null, so that encryption keys can be added
+/// while the agent runs.
 struct arguments : programs::member_settings {
   bool quit_on_eof = false;
 };

@@ -213,7 +213,7 @@ void change_encryption_keys(lifering::keyring& keys, std::string_view rest) {
 void run_change(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
   lifering::monitor monitor(cluster);
   lifering::messenger messenger(cluster);
-  lifering::keyring& keys = *monitor.settings().keys;
+  lifering::keyring& keys = *monitor.settings().keyring;
   if (command == "set-meta") return cluster.update({.metadata = std::string(rest)});
   if (command == "set-service") return cluster.update({.service = std::string(rest)});
   if (command == "set-weight") return cluster.update({.weight = read_weight(rest)});
@@ -238,7 +238,7 @@ json response_to(lifering::cluster& cluster, std::string_view command, std::stri
   if (command == "owners") return owners_response(cluster, rest);
   if (command == "await-agreement") return await_agreement_response(cluster, rest);
   const lifering::monitor monitor(cluster);
-  const lifering::keyring& keys = *monitor.settings().keys;
+  const lifering::keyring& keys = *monitor.settings().keyring;
   if (command == "members") return {{command, members_json(cluster.members())}};
   if (command == "tombstones") return {{command, members_json(monitor.tombstones())}};
   if (command == "agreement") return {{command, agreement_json(monitor.agreement())}};

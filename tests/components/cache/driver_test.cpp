@@ -92,8 +92,8 @@ TEST_CASE("a connection closes when its encryption key is removed, and reopens w
   group all;
   const auto with_keyring = [&](const std::string& name) {
     options given = all.options_of(name);
-    given.keys = std::make_shared<keyring>();
-    given.keys->add(std::string(64, 'a'));
+    given.keyring = std::make_shared<keyring>();
+    given.keyring->add(std::string(64, 'a'));
     return given;
   };
   const auto replace_key = [](keyring& keys) {
@@ -105,9 +105,9 @@ TEST_CASE("a connection closes when its encryption key is removed, and reopens w
   caching_member& a = all.add(of_a);
   const options of_b = with_keyring("b");
   caching_member& b = all.add(of_b);
-  replace_key(*of_a.keys);
+  replace_key(*of_a.keyring);
   CHECK(eventually([&] { return all.log.contains("closed the connection to peer"); }));
-  replace_key(*of_b.keys);
+  replace_key(*of_b.keyring);
   CHECK(eventually([&] { return !!b.values->set(key_of(a), "value"); }, 1min));
 }
 

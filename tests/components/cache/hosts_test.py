@@ -37,7 +37,7 @@ class Instance:
         self.host.run("tee /proc/sys/net/ipv6/bindv6only", str(int(v6only)))
         words = f"--name c{number} --cluster test --advertise {advertise} --clients [::]:11211 --threads 1 {options}".split()
         environment = [f"{name}={value}" for name, value in {"LD_PRELOAD": sys.argv[2], "CLOCKS": self.clocks, **environment}.items()]
-        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words, *["--join", seed] * (seed != advertise)),
+        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words, *["--seeds", seed] * (seed != advertise)),
                                      stdout=self.log.open("w"), stderr=subprocess.STDOUT)
 
     def wait_until_ready(self):

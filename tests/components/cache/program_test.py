@@ -75,7 +75,7 @@ class Members(dict):
     def start(self, n, *more, files=None, wait=True, clients=None, host=HOST, stderr=None):
         clients = clients or f"{HOST}:1130{n}"
         command = f"--name {n} --cluster test --clients {clients} --peers {host}:1131{n} --bind {host}:1132{n}"
-        command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
+        command += "".join(f" --seeds {HOST}:1132{other}" for other in self if other != n)
         limit = ["prlimit", f"--nofile={files}"] if files else []
         self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE, stderr=stderr)
         if wait:
@@ -506,13 +506,13 @@ def exit_codes():
                 (f"--peers {HOST}:11310", 75, f"{HOST}:11310"),
                 (f"--bind {HOST}:11320", 75, f"{HOST}:11320"),
                 ("--clients 192.0.2.1:11211", 75, "192.0.2.1:11211"),
-                (f"--join {HOST}:11320 --cluster other", 1, "cluster")):
+                (f"--seeds {HOST}:11320 --cluster other", 1, "cluster")):
             status, printed, errors = run(*options.split())
             expect((options, status, printed), (options, code, ""))
             assert re.fullmatch(f"lifering-cache: .*{re.escape(reason)}.*\n", errors), errors
     expect(json.loads(run("--log-format", "json", "--clients", "192.0.2.1:11211")[2])["level"], "error")
     status, printed, _ = run("--help")
-    assert status == 0 and all(part in printed for part in ("Usage: lifering-cache", "--replicas R", "--join", "Exit codes")), printed
+    assert status == 0 and all(part in printed for part in ("Usage: lifering-cache", "--replicas R", "--seeds", "Exit codes")), printed
 
 
 def closed_output():

@@ -78,7 +78,7 @@ class Cluster(contextlib.ExitStack):
         self.url = f"http://{self.control}/"
 
     def start(self, name, *options):
-        options += ("--join", self.seed) if self.seed else ("--control", self.control)
+        options += ("--seeds", self.seed) if self.seed else ("--control", self.control)
         agent = self.enter_context(subprocess.Popen(
             [self.program, "--name", name, "--cluster", "shop", "--bind", "127.0.0.1:0", "--profile", "local", "--log", "off",
              "--quit-on-eof", *options], stdin=subprocess.PIPE, stdout=subprocess.PIPE))

@@ -49,8 +49,8 @@ TEST_CASE("an unknown variable is logged with the likely name, and without its v
                                                 {"ENCRYPTION_KEY", "KEY_FILE"},
                                                 {"CONTROL_PORT", "CONTROL"},
                                                 {"key_file", "KEY_FILE"},
-                                                {"SEEDS", "JOIN"},
-                                                {"SEED", "JOIN"},
+                                                {"JOIN", "SEEDS"},
+                                                {"SEED", "SEEDS"},
                                                 {"PORT", "BIND"},
                                                 {"ADVERTIZE", "ADVERTISE"},
                                                 {"LOG_LEVEL", "LOG"},
@@ -65,7 +65,7 @@ TEST_CASE("an unknown variable is logged with the likely name, and without its v
 
 TEST_CASE("the variables of Kubernetes and of lifering's other programs cause no warning",
           "[environment]") {
-  for (const std::string service : {"", "CACHE_"}) {
+  for (const std::string service : {"", "SEED_", "CACHE_", "CACHE_PEERS_", "CACHE_SEED_"}) {
     CHECK(warnings_about(service + "PORT", "tcp://10.0.0.1:7946").empty());
     for (const char* name : {"SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_GOSSIP", "PORT_7946_TCP",
                              "PORT_7946_UDP_ADDR"})
@@ -93,7 +93,7 @@ TEST_CASE("environment variables override their options, and the other options k
   const options read = read_with({{"NAME", "b"},
                                   {"ZONE", ""},
                                   {"PROFILE", "wan"},
-                                  {"JOIN", "one,two:7000"},
+                                  {"SEEDS", "one,two:7000"},
                                   {"ALLOW", "127.0.0.1"},
                                   {"QUORUM", "3"},
                                   {"CONTROL_TOKEN", "the-given-control-token"},
@@ -112,6 +112,13 @@ TEST_CASE("environment variables override their options, and the other options k
   CHECK(read_with({}, defaults).seeds == defaults.seeds);
   CHECK(read_with({}, defaults).allow == defaults.allow);
   CHECK(read_with({{"CONTROL", "127.0.0.1:7947"}}).control.text() == "127.0.0.1:7947");
+}
+
+TEST_CASE("LIFERING_NOT_READY is an error, because only the programs can obey it",
+          "[environment]") {
+  CHECK_THROWS_WITH(read_with({{"NOT_READY", "true"}}),
+                    Catch::Matchers::ContainsSubstring("LIFERING_NOT_READY is only for"));
+  CHECK_NOTHROW(read_with({{"NOT_READY", "false"}}));
 }
 
 TEST_CASE("a variable replaces a default list, and can turn a default switch off",
@@ -142,20 +149,19 @@ TEST_CASE("LIFERING_KEY_FILE replaces the default encryption keys, but not the m
   const lifering_test::scratch_file development(std::string(64, 'a')),
       production(std::string(64, 'b'));
   const options defaults{
-      .name = "a", .cluster = "c", .keys = std::make_shared<lifering::keyring>()};
-  defaults.keys->add_file(development.path()).or_throw();
-  defaults.keys->set_mode(GENERATE(accept, require));
-  const auto expected = read_with({{"KEY_FILE", production.path()}}).keys->ids();
+      .name = "a", .cluster = "c", .keyring = std::make_shared<lifering::keyring>()};
+  defaults.keyring->add_file(development.path()).or_throw();
+  defaults.keyring->set_mode(GENERATE(accept, require));
+  const auto expected = read_with({{"KEY_FILE", production.path()}}).keyring->ids();
 
-  const auto keys = read_with({{"KEY_FILE", production.path()}}, defaults).keys;
+  const auto keys = read_with({{"KEY_FILE", production.path()}}, defaults).keyring;
   CHECK(keys->ids() == expected);
   keys->reload().or_throw();
   CHECK(keys->ids() == expected);
-  CHECK(keys->mode() == defaults.keys->mode());
-  CHECK(
-      read_with({{"KEY_FILE", production.path()}, {"ENCRYPTION", "off"}}, defaults).keys->mode() ==
-      off);
-  CHECK(read_with({}, defaults).keys->ids().size() == 1);
+  CHECK(keys->mode() == defaults.keyring->mode());
+  CHECK(read_with({{"KEY_FILE", production.path()}, {"ENCRYPTION", "off"}}, defaults)
+            .keyring->mode() == off);
+  CHECK(read_with({}, defaults).keyring->ids().size() == 1);
 }
 
 TEST_CASE("a missing or invalid environment variable throws an error that identifies it",
@@ -187,7 +193,7 @@ TEST_CASE("each environment variable sets the corresponding option", "[environme
       {{{"SEGMENT_BITS", "9"}}, [](result o) { return o.placement.segment_bits == 9; }},
       {{{"NAMED_SERVICE", "db=h=1"}, {"PIN", "k"}}, [](result o) {
          return o.services.at("db") == "h=1" && o.pins.at(0) == "k"; }},
-      {{{"KEY_FILE", key.path()}, {"ENCRYPTION", "accept"}}, [](result o) { return o.keys->ids().size() == 1 && o.keys->mode() == lifering::encryption_mode::accept; }},
+      {{{"KEY_FILE", key.path()}, {"ENCRYPTION", "accept"}}, [](result o) { return o.keyring->ids().size() == 1 && o.keyring->mode() == lifering::encryption_mode::accept; }},
       {{{"CONTROL", "/s"}, {"CONTROL_TOKEN_FILE", secret.path()}, {"CONTROL_TOKEN", "the-secret-of-the-variable"}},
        [](result o) { return o.control_token == "the-secret-of-the-file"; }},
       {{{"CONTROL_READ_TOKEN_FILE", secret.path()}}, [](result o) { return o.control_read_token == "the-secret-of-the-file"; }}};

@@ -34,7 +34,7 @@ class Agent:
             self.process = subprocess.Popen(
                 [AGENT, "--name", name, "--cluster", "c", "--bind", f"{HOST}:0", "--profile", "local", "--log", "off",
                  "--segment-bits", "10", "--tolerated-outage", "60000", "--control", self.socket,
-                 *(["--join", seed.address] if seed else []), *options], stdin=subprocess.PIPE, stdout=output, text=True)
+                 *(["--seeds", seed.address] if seed else []), *options], stdin=subprocess.PIPE, stdout=output, text=True)
         case.addCleanup(self.end)
         self.address = eventually(self.printed)[0]["address"]
 
@@ -259,7 +259,7 @@ class Why(Case):
     def test_newcomers_with_a_different_transport_that_form_their_own_cluster_report_the_split(self):
         serving = Agent(self, "serving")
         first = Agent(self, "first", "--transport", "tcp")
-        second = Agent(self, "second", "--transport", "tcp", "--join", first.address, seed=serving)
+        second = Agent(self, "second", "--transport", "tcp", "--seeds", first.address, seed=serving)
         eventually(lambda: "split by a transport mismatch" in second.get("/status")["summary"], lambda: second.get("/status"))
 
     def test_a_process_that_is_alone_reports_why_its_join_failed(self):

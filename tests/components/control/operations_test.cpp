@@ -24,7 +24,7 @@ namespace {
 /// An encrypted member with its own key file.
 struct managed_member {
   explicit managed_member(lifering::options options, char key_digit = 'a')
-      : scratch(std::string(64, key_digit)), member((options.keys = keys, options)) {
+      : scratch(std::string(64, key_digit)), member((options.keyring = keys, options)) {
     keys->add_file(file).or_throw();
     keys->set_mode(lifering::encryption_mode::require);
     member.serve();

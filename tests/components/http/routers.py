@@ -143,7 +143,7 @@ class Member:
         self.log_file = processes.directory / f"{name}.log"
 
     def start(self, seed):
-        variables = {"LIFERING_NAME": self.name, "LIFERING_CLUSTER": "http", "LIFERING_BIND": self.gossip, "LIFERING_JOIN": seed.gossip,
+        variables = {"LIFERING_NAME": self.name, "LIFERING_CLUSTER": "http", "LIFERING_BIND": self.gossip, "LIFERING_SEEDS": seed.gossip,
                      "LIFERING_SERVICE": self.address, "LIFERING_CONTROL": self.control, "JOURNAL": "journal", **self.variables}
         limit = ["prlimit", f"--nofile={variables['FILES']}"] if "FILES" in variables else []
         with open(self.log_file, "a") as log:

@@ -36,7 +36,7 @@ class many_members {
       options.bind = "127.0.0.1:0";
       options.level = lifering::log_level::off;
       options.limits.streams_per_source = options.limits.streams;  // All come from one address.
-      options.keys = keys;
+      options.keyring = keys;
       members_.push_back(threads_.make_member(options));
       members_.back()->on_event([this](const lifering::event& event) {
         if (const auto* change = std::get_if<lifering::member_event>(&event)) note(change->kind);

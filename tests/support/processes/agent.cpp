@@ -31,7 +31,7 @@ std::vector<std::string> command_line(const std::string& name, const agent::word
   if (is_sanitized && std::ranges::none_of(more, is_placement))
     result.push_back("--segment-bits=12");
   for (const auto& seed : seeds) {
-    result.push_back("--join");
+    result.push_back("--seeds");
     result.push_back(seed);
   }
   result.insert(result.end(), more.begin(), more.end());

@@ -54,12 +54,14 @@ struct joined_member : lifering::cluster {
                  .cluster = "shards",
                  .bind = "127.0.0.1:0",
                  .allow = {"127.0.0.0/31"},
-                 .keys = std::move(keys),
+                 .keyring = std::move(keys),
                  .placement = few_segments,
                  .level = lifering::log_level::off}) {
     serve();
     if (seed != nullptr)
-      join({lifering::monitor(*seed).local_address().to_string()}, long_wait).or_throw();
+      lifering::monitor(*this)
+          .join({lifering::monitor(*seed).local_address().to_string()}, long_wait)
+          .or_throw();
   }
 };
 

@@ -40,7 +40,7 @@ struct memory_member {
                                       const std::shared_ptr<lifering::keyring>& keys = {}) {
     auto options = member_options("member-" + std::to_string(number));
     options.transport = network->make_transport(host_address(number));
-    options.keys = keys;
+    options.keyring = keys;
     return options;
   }
 
