@@ -21,6 +21,7 @@
 #include "balancer/counter.hpp"
 #include "sim/balancing/balanced_cluster.hpp"
 #include "sim/balancing/faults.hpp"
+#include "support/inspection/held.hpp"
 
 namespace {
 
@@ -179,7 +180,8 @@ void time_counting() {
     ring.add({"member-" + std::to_string(i)});
   const auto counter = std::make_unique<balancer_detail::counter>(ring.placement());
   const auto look_up = [&](const std::string& key) {
-    [[maybe_unused]] volatile const bool found = ring.view().owner(key) != nullptr;
+    [[maybe_unused]] volatile const bool found =
+        lifering_test::held(ring.view()).owner(key) != nullptr;
   };
   const auto count = [&](const std::string& key) { counter->add(key, 1); };
   const auto collect = [&] { counter->collect(1); };

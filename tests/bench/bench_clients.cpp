@@ -21,6 +21,8 @@
 #include <list>
 #include <thread>
 
+#include "support/inspection/held.hpp"
+
 namespace {
 
 using namespace std::chrono_literals;
@@ -82,7 +84,9 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
     clients.emplace_back(lifering::ring_client_options{.members = {control}});
   const auto await_ring_of = [&](std::size_t size) {
     expect([&] {
-      const auto has_it = [&](auto& client) { return client.ring().members().size() == size; };
+      const auto has_it = [&](auto& client) {
+        return lifering_test::held(client.ring()).members().size() == size;
+      };
       return std::ranges::all_of(clients, has_it);
     });
   };

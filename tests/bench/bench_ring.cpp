@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "ring/hashing/crc32.hpp"
+#include "support/inspection/held.hpp"
 
 namespace {
 
@@ -114,7 +115,7 @@ void lookup_with_view(benchmark::State& state) {
   const auto& all = keys();
   std::size_t i = 0;
   for (auto _ : state) {
-    benchmark::DoNotOptimize(lookup_ring->view().owner(all[i++ & 65535]));
+    benchmark::DoNotOptimize(lifering_test::held(lookup_ring->view()).owner(all[i++ & 65535]));
   }
 }
 

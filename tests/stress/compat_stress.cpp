@@ -5,6 +5,7 @@
 
 #include "ring/ring_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;
@@ -34,7 +35,7 @@ TEST_CASE(
     std::uint64_t changes = 0;
     while (changes < 200 || lookups < 200) {
       const std::string name = "10.1.0." + std::to_string(changes % 7) + ":80";
-      if (ring.snapshot().find(name) == nullptr) {
+      if (lifering_test::held(ring.snapshot()).find(name) == nullptr) {
         ring.add({name});
       } else {
         ring.remove(name);

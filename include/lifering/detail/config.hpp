@@ -36,7 +36,7 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 }  // namespace lifering::needs_a_lifering
 
 // Marks a function whose result points into its object. Clang then warns if the result is kept
-// longer than the object, as in `const auto* owner = cluster.ring().owner(key);`.
+// longer than the object, as in `const auto* peer = cluster.members().find(name);`.
 #if defined(__clang__)
 #define LIFERING_LIFETIMEBOUND [[clang::lifetimebound]]
 #else

@@ -43,7 +43,7 @@ class balancer::balancer_driver : component {
         interval_(options.interval),
         query_timeout_(
             balancer_detail::query_timeout(monitor(member).settings().protocol.probe_timeout)),
-        counter_(member.ring().placement()),
+        counter_(monitor(member).settings().placement),
         machine_(name_, options, base::rng(base::random_seed())) {
     extension(member).attach(*this);
     extension(member).on_operator_query(
@@ -309,8 +309,8 @@ class balancer::balancer_driver : component {
 
 balancer::balancer(cluster& member, balancer_options options) {
   throw_if(options.validate());
-  if (member.ring().placement().kind != placement_kind::slots) {
-    const std::string kind(to_string(member.ring().placement().kind));
+  if (monitor(member).settings().placement.kind != placement_kind::slots) {
+    const std::string kind(to_string(monitor(member).settings().placement.kind));
     throw_if(problem{errc::invalid_placement,
                      "the balancer requires the slots placement, but the cluster uses " + kind});
   }

@@ -324,13 +324,13 @@ void follower::accept(const poll_result& given) {
 using client_detail::follower;
 using client_detail::segment_of;
 
-const table_member* table_view::owner(std::string_view key) const noexcept {
+const table_member* table_view::owner(std::string_view key) const& noexcept {
   const auto number = table_->owners[segment_of(*table_, key)];
   return number == 0 || key.empty() ? nullptr : &table_->members[number - 1U];
 }
 
 const table_member* table_view::route(std::string_view key,
-                                      std::uint64_t request_number) const noexcept {
+                                      std::uint64_t request_number) const& noexcept {
   const auto found = table_->shared.find(segment_of(*table_, key));
   if (found == table_->shared.end() || key.empty()) return owner(key);
   const auto& claimants = found->second;
@@ -338,7 +338,7 @@ const table_member* table_view::route(std::string_view key,
   return &table_->members[number - 1U];
 }
 
-std::span<const table_member> table_view::members() const noexcept {
+std::span<const table_member> table_view::members() const& noexcept {
   return table_->members;
 }
 

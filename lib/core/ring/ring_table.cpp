@@ -8,12 +8,12 @@
 
 namespace lifering {
 
-const ring_node* ring_table::owner(std::string_view key) const noexcept {
+const ring_node* ring_table::owner(std::string_view key) const& noexcept {
   return key.empty() ? nullptr : state_->table().look_up(key, state_->by_number());
 }
 
 void ring_table::owner(std::span<const std::string_view> keys,
-                       std::span<const ring_node*> out) const noexcept {
+                       std::span<const ring_node*> out) const& noexcept {
   LIFERING_CHECK(keys.size() == out.size());
   state_->table().look_up(keys, state_->by_number(), out.data());
 }
@@ -22,7 +22,7 @@ std::uint32_t ring_table::token(std::string_view key) const noexcept {
   return state_->table().hash_of(key);
 }
 
-const ring_node* ring_table::owner_at(std::uint32_t hash) const noexcept {
+const ring_node* ring_table::owner_at(std::uint32_t hash) const& noexcept {
   return state_->by_number()[state_->table().owner_at(hash)];
 }
 
@@ -32,7 +32,7 @@ bool ring_table::owns(std::string_view name, std::string_view key) const noexcep
 }
 
 const ring_node* ring_table::route(std::string_view key,
-                                   std::uint64_t request_number) const noexcept {
+                                   std::uint64_t request_number) const& noexcept {
   if (key.empty()) return nullptr;
   const std::uint32_t hash = token(key);
   const claimed_segment* claimed = state_->claim_at(hash);
@@ -45,19 +45,19 @@ std::uint32_t ring_table::segment(std::string_view key) const noexcept {
   return token(key) >> (32 - placement().segment_bits);
 }
 
-std::span<const claimed_segment> ring_table::claims() const noexcept {
+std::span<const claimed_segment> ring_table::claims() const& noexcept {
   return state_->claims().all();
 }
 
-const claimed_segment* ring_table::claim_of(std::uint32_t segment) const noexcept {
+const claimed_segment* ring_table::claim_of(std::uint32_t segment) const& noexcept {
   return state_->claims().find(segment);
 }
 
-std::span<const ring_node* const> ring_table::nodes() const noexcept {
+std::span<const ring_node* const> ring_table::nodes() const& noexcept {
   return state_->nodes();
 }
 
-const ring_node* ring_table::find(std::string_view name) const noexcept {
+const ring_node* ring_table::find(std::string_view name) const& noexcept {
   return state_->by_number()[state_->find(name)];
 }
 
@@ -74,7 +74,7 @@ std::uint64_t ring_table::version() const noexcept {
   return state_->version();
 }
 
-const placement_options& ring_table::placement() const noexcept {
+const placement_options& ring_table::placement() const& noexcept {
   return state_->placement();
 }
 

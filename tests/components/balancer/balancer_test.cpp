@@ -16,6 +16,7 @@
 #include "balancer/machine.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/thrown_by.hpp"
+#include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
 
@@ -83,7 +84,7 @@ TEST_CASE_METHOD(two_members,
         },
         120s);
   };
-  const std::string owner_name = a.ring().with({"b"}).owner("acme")->name;
+  const std::string owner_name = lifering_test::held(a.ring().with({"b"})).owner("acme")->name;
   cluster& owner = owner_name == "a" ? a : b;
   cluster& other = owner_name == "a" ? b : a;
   CHECK(serve_until([&] { return value_of(owner, "balancer_tenant_load", "acme") > 0.0; }));
@@ -99,7 +100,7 @@ TEST_CASE_METHOD(two_members,
   balancer_a.reset();
   balancer_b.reset();
   CHECK_FALSE(value_of(a, "balancer_paused"));
-  CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
+  CHECK(testing::eventually([&] { return lifering_test::held(a.ring()).claims().empty(); }, 120s));
 }
 
 TEST_CASE(
@@ -160,7 +161,7 @@ TEST_CASE_METHOD(
     "[balancer][long]") {
   const balancer balancer_a(a, {.interval = 100ms}), balancer_b(b, {.interval = 100ms});
   std::uint32_t segment = 0;
-  while (a.ring().owner_at(segment << 22)->name != "b")
+  while (lifering_test::held(a.ring()).owner_at(segment << 22)->name != "b")
     ++segment;
   const std::string offer = encode(balancer_detail::offer_message{segment, 1, 2, 1000});
   const auto offer_until = [&](auto condition) {

@@ -10,6 +10,7 @@
 #include "balancer/counter.hpp"
 #include "balancer/messages.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 #include "support/inspection/hex.hpp"
 
 namespace machine_test {
@@ -64,7 +65,8 @@ TEST_CASE("a move prefers a peer in its own zone to a less busy one", "[balancer
       {{.name = "a", .zone = zone}, {.name = "b", .zone = "east"}, {.name = "c", .zone = "west"}});
   std::vector<segment_load> loads;
   for (std::uint32_t segment = 0; loads.size() < 20; ++segment)
-    if (ring.view().owner_at(segment << 22)->name == "a") loads.push_back({segment, 80});
+    if (lifering_test::held(ring.view()).owner_at(segment << 22)->name == "a")
+      loads.push_back({segment, 80});
   const auto reply = [](double load) {
     return encode(reply_message{
         .load = load, .is_representative = true, .accepts_offers = true, .cost = {1, 1}});
@@ -86,7 +88,7 @@ TEST_CASE("an evacuation ends when the load has fallen, even if no peer accepts 
   ring.assign({{"a"}, {"b"}, {"c"}});
   std::vector<segment_load> loads;
   for (std::uint32_t segment = 0; segment < 1024; ++segment) {
-    if (ring.view().owner_at(segment << 22)->name == "b")
+    if (lifering_test::held(ring.view()).owner_at(segment << 22)->name == "b")
       loads.push_back({segment, loads.empty() ? 3000.0 : 2.0});
   }
   machine balancer("b", {}, base::rng(1));
@@ -311,7 +313,7 @@ TEST_CASE(
   ring.assign({{"a"}, {"b"}, {"c"}});
   std::vector<segment_load> loads;  // One hot segment, and hundreds of tiny ones.
   for (std::uint32_t segment = 0; segment < 1024; ++segment) {
-    if (ring.view().owner_at(segment << 22)->name == "b")
+    if (lifering_test::held(ring.view()).owner_at(segment << 22)->name == "b")
       loads.push_back({segment, loads.empty() ? 3000.0 : 2.0});
   }
   machine balancer("b", {}, base::rng(1));

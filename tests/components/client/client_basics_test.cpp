@@ -6,6 +6,7 @@
 
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
+#include "support/inspection/held.hpp"
 #include "support/processes/scratch.hpp"
 
 namespace client_basics_test {
@@ -54,9 +55,10 @@ TEST_CASE_METHOD(
   REQUIRE(eventually_agrees_with(b, 2));
   const std::string other = b.ring().owns("a", "7") ? "b" : "a";
   lifering::routing(b).pin("7", other, patience).or_throw();
-  CHECK(eventually([&] { return client.ring().owner("7")->name == other; }));
+  CHECK(eventually([&] { return lifering_test::held(client.ring()).owner("7")->name == other; }));
   b.update({.service = "b:80"});
-  CHECK(eventually([&] { return client.ring().members().back().service == "b:80"; }));
+  CHECK(eventually(
+      [&] { return lifering_test::held(client.ring()).members().back().service == "b:80"; }));
   a.leave(patience).or_throw();
   CHECK(eventually_agrees_with(b, 1));
 }
@@ -66,7 +68,7 @@ TEST_CASE_METHOD(two_members, "a client without a table reports why it has none"
   const auto fails_with = [](lifering::ring_client_options options, lifering::errc error) {
     const ring_client client(std::move(options));
     return eventually([&] { return client.wait_for_table({}).error() == error; }) &&
-           client.ring().owner("key") == nullptr;
+           lifering_test::held(client.ring()).owner("key") == nullptr;
   };
   a.serve();
   CHECK(fails_with({.members = {directory / "b"}}, lifering::errc::unreachable));

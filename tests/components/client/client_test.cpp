@@ -23,6 +23,7 @@
 #include "control/table_feed.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/thrown_by.hpp"
+#include "support/inspection/held.hpp"
 #include "support/inspection/hex.hpp"
 
 namespace {
@@ -561,12 +562,12 @@ TEST_CASE("a client uses the table of a member that is alone only if no other me
     if (table.members()[0].name == "a") has_used_table_of_a = true;
   };
   const lifering::ring_client client(given);
-  REQUIRE(eventually([&] { return client.ring().members().size() == 2; }));
+  REQUIRE(eventually([&] { return lifering_test::held(client.ring()).members().size() == 2; }));
   all.members.clear();
   CHECK(eventually([&] { return has_used_table_of_a.load(); }));
   all.start(all.options('b'));
   all.start(all.options('c'));
-  CHECK(eventually([&] { return client.ring().members().size() == 2; }));
+  CHECK(eventually([&] { return lifering_test::held(client.ring()).members().size() == 2; }));
 }
 
 TEST_CASE("a client without a cluster id adopts the id of the first table that it uses", "[long]") {
@@ -594,10 +595,10 @@ TEST_CASE("a client without a cluster id adopts the id of the first table that i
     return client.last_error().message().find(R"(belongs to the cluster \"other\")") !=
            std::string::npos;
   }));
-  CHECK(client.ring().members()[0].name == "b");
+  CHECK(lifering_test::held(client.ring()).members()[0].name == "b");
   theirs.members.clear();
   start_ours("bcd");
-  CHECK(eventually([&] { return client.ring().members().size() == 3; }));
+  CHECK(eventually([&] { return lifering_test::held(client.ring()).members().size() == 3; }));
 }
 
 TEST_CASE("the C++ and Python clients switch from the smaller side of a partition to the larger",
@@ -610,7 +611,7 @@ TEST_CASE("the C++ and Python clients switch from the smaller side of a partitio
   process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING,
                   LIFERING_EXAMPLES "/basics", read_token, "", control_of('a'), control_of('b'),
                   control_of('c')});
-  REQUIRE(eventually([&] { return client.ring().members().size() == 5; }));
+  REQUIRE(eventually([&] { return lifering_test::held(client.ring()).members().size() == 5; }));
   all.network.partition({"a", "b"});
   REQUIRE(eventually([&] {
     const auto ring = client.ring();
@@ -618,7 +619,7 @@ TEST_CASE("the C++ and Python clients switch from the smaller side of a partitio
   }));
   python.write(lifering::fingerprint_text(client.ring().fingerprint()) + '\n');
   CHECK(python.wait_for_line([](auto&) { return true; }, agent_patience));
-  CHECK(eventually([&] { return of_minority.ring().members().size() == 2; }));
+  CHECK(eventually([&] { return lifering_test::held(of_minority.ring()).members().size() == 2; }));
 }
 
 TEST_CASE(
@@ -654,7 +655,7 @@ TEST_CASE(
   running.await_rings_of(2);
   REQUIRE(eventually([&] { return newcomers.members.at('x').members().size() == 2; }));
   const lifering::ring_client client(following("xa"));
-  CHECK(eventually([&] { return client.ring().members().size() == 2; }));
+  CHECK(eventually([&] { return lifering_test::held(client.ring()).members().size() == 2; }));
 }
 
 TEST_CASE(
@@ -734,7 +735,7 @@ TEST_CASE("a client fails over from an unresponsive member and from an isolated 
   auto given = following("sab");
   given.timeout = 1s;
   const lifering::ring_client client(given);
-  REQUIRE(eventually([&] { return client.ring().members().size() == 3; }));
+  REQUIRE(eventually([&] { return lifering_test::held(client.ring()).members().size() == 3; }));
   all.network.partition({"a"});
   CHECK(eventually([&] {
     const auto ring = client.ring();
@@ -859,3 +860,22 @@ TEST_CASE("a client resolves a member's host name, and skips a name that doesn't
   REQUIRE(client.wait_for_table(agent_patience));
   CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
 }
+
+namespace {
+
+template <class View>
+constexpr int pointing_calls = requires {
+  std::declval<View>().owner("key");
+}
++ requires {
+  std::declval<View>().route("key", 1);
+}
++ requires {
+  std::declval<View>().members();
+};
+
+// A call whose result points into a temporary table doesn't compile.
+static_assert(pointing_calls<const lifering::table_view&> == 3);
+static_assert(pointing_calls<lifering::table_view> == 0);
+
+}  // namespace

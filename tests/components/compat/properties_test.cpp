@@ -4,6 +4,7 @@
 #include "ring/hashing/mix64.hpp"
 #include "ring/ring_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;
@@ -128,9 +129,10 @@ TEST_CASE(
     check_change(ring.set_weight(nodes[2].name, weight_of(0)));
     check_change(ring.remove(nodes[3].name));
     check_change(ring.reset());
-    CHECK(ring.view().owner("key") == nullptr);
-    CHECK(ring.view().pick(
-              "key", [](const ring_node&) { return std::uint64_t{0}; }, 1250) == nullptr);
+    CHECK(lifering_test::held(ring.view()).owner("key") == nullptr);
+    CHECK(lifering_test::held(ring.view())
+              .pick(
+                  "key", [](const ring_node&) { return std::uint64_t{0}; }, 1250) == nullptr);
   }
 }
 

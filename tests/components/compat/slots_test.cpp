@@ -2,6 +2,7 @@
 #include <lifering/compat.hpp>
 
 #include "ring/oracle_rows.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 namespace compat = lifering::compat;
@@ -118,7 +119,7 @@ TEST_CASE(
   CHECK(ring.owners(in(0, 99), 3) == std::vector<std::string>{"a", "b"});
   CHECK(ring.owners(in(8192, 16000), 3) == std::vector<std::string>{"b", "a"});
   const auto no_load = [](const ring_node&) { return std::uint64_t{0}; };
-  CHECK(ring.view().pick(in(100, 8191), no_load, 1250) == nullptr);
+  CHECK(lifering_test::held(ring.view()).pick(in(100, 8191), no_load, 1250) == nullptr);
 
   // A node that comes back brings its slots.
   CHECK(ring.add({"gone"}).moved == std::uint64_t{8191 - 100 + 1} << 18);

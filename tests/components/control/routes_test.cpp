@@ -13,6 +13,7 @@
 #include "control/health_response.hpp"
 #include "control/json.hpp"
 #include "support.hpp"
+#include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
 
@@ -95,7 +96,8 @@ TEST_CASE("the ring routes list members and their shares, including members that
   CHECK(column(overview({{"ring", "db"}})["members"], "name") == texts{"b", "c"});
   CHECK(all.call_route("GET", "/ring", {{"ring", "db"}})["shares"].size() == 2);
   const json owner = all.call_route("GET", "/owner", {{"key", "k"}, {"ring", "db"}, {"n", "1"}});
-  CHECK(owner["service"].text() == all.a.ring("db").owner("k")->name + ":5432");
+  CHECK(owner["service"].text() ==
+        lifering_test::held(all.a.ring("db")).owner("k")->name + ":5432");
   CHECK(owner["owners"].size() == 1);
   const json search_result = overview({{"find", "c"}});
   CHECK(search_result["matches"].number() == 1);

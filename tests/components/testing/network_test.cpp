@@ -3,6 +3,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -19,7 +20,7 @@ TEST_CASE("a partition takes a member out of the ring, and healing brings it bac
 
   network.partition({"c"});
   REQUIRE(testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }));
-  CHECK(a.ring().find("c") == nullptr);
+  CHECK(lifering_test::held(a.ring()).find("c") == nullptr);
   network.heal();
   CHECK(testing::eventually([&] { return a.ring().size() == 3; }));
 }

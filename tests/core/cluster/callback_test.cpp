@@ -4,6 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 
 using namespace lifering_test;
@@ -203,11 +204,11 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   CHECK(done.get().error() == errc::unknown_member);
   second.drain(into(done));
   CHECK(done.get());
-  CHECK(second.ring().find("b") == nullptr);
+  CHECK(lifering_test::held(second.ring()).find("b") == nullptr);
   std::future<lifering::result<>> agreed;
   second.await_agreement(patience, into(agreed));
   CHECK(agreed.get());
-  CHECK(first.ring().find("b") == nullptr);
+  CHECK(lifering_test::held(first.ring()).find("b") == nullptr);
   second.update({.metadata = "new"}, into(done));
   CHECK(done.get());
   CHECK(second.self().metadata == "new");

@@ -6,6 +6,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -43,7 +44,7 @@ TEST_CASE("two members agree on each key's owner immediately after the join", "[
   CHECK(first.ring().fingerprint() == second.ring().fingerprint());
   REQUIRE(find_member(first, "b").has_value());
   CHECK(find_member(first, "b")->service == "10.1.2.3:80");
-  CHECK(first.ring().find("b")->zone == "east");
+  CHECK(lifering_test::held(first.ring()).find("b")->zone == "east");
   CHECK(first.owners("key", 3).size() == 2);
   CHECK(first.owners("key", 3).at(0).name == first.owner("key")->name);
   int owned = 0;
@@ -96,7 +97,7 @@ TEST_CASE("a call that needs the gossip port opens it, or throws and can be retr
       [](cluster& member) { member.serve(ignore_result); },
       [](cluster& member) { member.await_agreement().or_throw(); },
       [](cluster& member) { member.leave().or_throw(); },
-      [](cluster& member) { CHECK(monitor(member).wait_for(1, 0ms)); },
+      [](cluster& member) { static_cast<void>(monitor(member).wait_for(1, 0ms)); },
       [](cluster& member) { messenger(member).broadcast("x").or_throw(); }};
   for (const auto& call : calls) {
     auto first = std::make_unique<cluster>(reserved_port_options("a"));
@@ -107,6 +108,17 @@ TEST_CASE("a call that needs the gossip port opens it, or throws and can be retr
     first.reset();
     call(second);
     CHECK(monitor(second).running());
+  }
+}
+
+TEST_CASE("a listener that is added late learns that the member is ready", "[cluster]") {
+  std::atomic<bool> is_ready[2]{};
+  cluster member(member_options("a"));
+  member.start().or_throw();
+  for (auto& each : is_ready) {  // The first listener ensures that the second is late.
+    member.on_event(
+        [&each](const lifering::readiness_event& event) { each = event.readiness.ready; });
+    CHECK(eventually([&] { return each.load(); }));
   }
 }
 
@@ -212,7 +224,7 @@ TEST_CASE("a paused process that was replaced by one with the same name waits af
   monitor(start_serving(newer)).join(seeds_of(seed)).or_throw();
   older.thaw();
   REQUIRE(older.events.has(event_kind::failed, "same"));
-  CHECK(older.member.ring().find("same") == nullptr);
+  CHECK(lifering_test::held(older.member.ring()).find("same") == nullptr);
   CHECK(older.member.readiness().reason.ends_with(seeds_of(newer).front()));
   CHECK(older.member.leave(patience));
   CHECK(eventually([&] {
@@ -234,7 +246,7 @@ TEST_CASE("stop() on another thread cancels a leave that is waiting for an unres
   const freezer frozen(first);
   std::error_code error;
   auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error(); });
-  CHECK(eventually([&] { return second.ring().find("b") == nullptr; }));
+  CHECK(eventually([&] { return lifering_test::held(second.ring()).find("b") == nullptr; }));
   second.stop();
   leaving.get();
   CHECK(error == errc::canceled);

@@ -18,6 +18,7 @@
 #include "cluster/facade_support.hpp"
 #include "cluster/test_hooks.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
 #include "support/processes/scratch.hpp"
@@ -390,7 +391,7 @@ TEST_CASE(
   b.update({.metadata = std::string(512, 'm')});
   REQUIRE(extension(b).claim({9, 3, 9}));
   CHECK(std::ranges::count(extension(b).component_metrics(), "routing_claim", &metric::name) == 2);
-  CHECK(b.ring().claim_of(3) != nullptr);
+  CHECK(lifering_test::held(b.ring()).claim_of(3) != nullptr);
   CHECK_THROWS(extension(b).claim({1024}));
   result<> pinned;
   std::size_t count = 0;
@@ -458,7 +459,7 @@ TEST_CASE(
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
   CHECK(a.ring("history").fingerprint() == a.ring().fingerprint());
   CHECK(a.owner("history", "k").value().services.at("history") == "b:2");
-  CHECK(a.ring("history").claims().size() == 1);
+  CHECK(lifering_test::held(a.ring("history")).claims().size() == 1);
 
   const auto last = a.ring("history").fingerprint();
   a.stop();  // Delivers all events.
@@ -484,7 +485,8 @@ TEST_CASE("a service ring that is in use reflects each change of a member", "[cl
       const member self = b.self();
       const auto owner = a.owner("history", "k");
       return owner && owner->services == self.services && owner->service == self.service &&
-             owner->metadata == self.metadata && a.ring("history").find("b")->weight == self.weight;
+             owner->metadata == self.metadata &&
+             lifering_test::held(a.ring("history")).find("b")->weight == self.weight;
     });
   };
   CHECK(follows({}));

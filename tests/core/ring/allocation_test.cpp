@@ -6,6 +6,7 @@
 #include "ring/ring_support.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/inspection/allocations.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 using lifering_test::allocations;
@@ -36,7 +37,7 @@ TEST_CASE("a lookup does not allocate", "[ring]") {
       // Sixteen nodes or fewer nearly always hold three zones.
       found += view.owners(key, std::span{three}.first(1)) == 1 && three[0] == owner ? 1U : 0U;
     }
-    ring.view().owner(keys, owners);
+    lifering_test::held(ring.view()).owner(keys, owners);
     const std::size_t after = allocations;
     CHECK(found == 4 * keys.size());
     CHECK(after == before);
@@ -71,7 +72,7 @@ TEST_CASE("a change that fails to allocate memory leaves the ring unchanged", "[
         max_allocations = SIZE_MAX;
         if (!done) {
           REQUIRE(ring.view().version() == view.version());
-          REQUIRE(ring.view().owner("key") == view.owner("key"));
+          REQUIRE(lifering_test::held(ring.view()).owner("key") == view.owner("key"));
           REQUIRE(same_ring(kept, ring.view()));
         }
       }

@@ -11,6 +11,7 @@
 
 #include "ring_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 namespace claims_test {
 namespace {
@@ -158,7 +159,7 @@ TEST_CASE("pick() diverts a claimed key from an overloaded node, but not a pinne
   CHECK(claimed.pick("big", busy, 1250)->name == plain.owner("big")->name);
   const auto pinned = plain.with({.name = "c", .claims = {.pins = {{"big", 0}}}});
   CHECK(pinned.pick("big", busy, 1250)->name == "c");
-  CHECK(pinned.without("c").pick("big", busy, 1250) != nullptr);
+  CHECK(lifering_test::held(pinned.without("c")).pick("big", busy, 1250) != nullptr);
 }
 
 TEST_CASE("changing a pin's generation changes the fingerprint", "[ring][claims]") {

@@ -60,10 +60,9 @@ TEST_CASE("a node of weight 0 is in the ring but owns no keys", "[ring][classic]
     ring.add({"worker"});
     CHECK(ring.owner("key") == "worker");
     CHECK(ring.owners("key", 3) == std::vector<std::string>{"worker"});
-    CHECK(ring.view()
-              .pick(
-                  "key", [](const ring_node&) { return 1U; }, 1250)
-              ->name == "worker");
+    const auto view = ring.view();
+    const auto load = [](const ring_node&) { return 1U; };
+    CHECK(view.pick("key", load, 1250)->name == "worker");
   }
 }
 

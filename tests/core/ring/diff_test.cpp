@@ -205,3 +205,28 @@ TEST_CASE(
     REQUIRE(same_ring(ring, ring_of(ring.placement(), nodes)));
   }
 }
+
+TEST_CASE("a call whose result points into a temporary ring doesn't compile", "[ring]") {
+  const auto needs_a_variable = []<class Call>(Call) {
+    return std::is_invocable_v<Call, const lifering::ring_view&> &&
+           !std::is_invocable_v<Call, lifering::ring_view> &&
+           !std::is_invocable_v<Call, const lifering::ring_snapshot>;
+  };
+#define CALL(...) \
+  []<class Ring>(Ring&& ring) -> decltype(void(std::forward<Ring>(ring).__VA_ARGS__)) {}
+  const bool results[]{
+      needs_a_variable(CALL(owner("key"))),
+      needs_a_variable(CALL(owner_at(1))),
+      needs_a_variable(CALL(route("key", 1))),
+      needs_a_variable(CALL(claims())),
+      needs_a_variable(CALL(claim_of(1))),
+      needs_a_variable(CALL(owners("key", 2))),
+      needs_a_variable(CALL(owners_at(1, 2))),
+      needs_a_variable(CALL(pick("key", std::declval<lifering::node_load>(), 1250))),
+      needs_a_variable(CALL(nodes())),
+      needs_a_variable(CALL(find("name"))),
+      needs_a_variable(CALL(placement()))};
+#undef CALL
+  for (const bool each : results)
+    CHECK(each);
+}

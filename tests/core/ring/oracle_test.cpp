@@ -6,6 +6,7 @@
 #include "ring/oracle_rows.hpp"
 #include "ring_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 
@@ -50,12 +51,12 @@ TEST_CASE("if two nodes share a point, the smaller name owns it, regardless of t
       ring.add({name});
     }
     for (const std::uint32_t shared : {1020607140U, 1272056370U, 2892638005U, 3681359779U}) {
-      CHECK(ring.view().owner_at(shared)->name == b);
+      CHECK(lifering_test::held(ring.view()).owner_at(shared)->name == b);
     }
     // After the winner is removed, the other node owns the shared points.
     ring.remove(b);
     for (const std::uint32_t shared : {1020607140U, 1272056370U, 2892638005U, 3681359779U}) {
-      CHECK(ring.view().owner_at(shared)->name == a);
+      CHECK(lifering_test::held(ring.view()).owner_at(shared)->name == a);
     }
     CHECK(ring.points() == 150);
   }

@@ -5,6 +5,7 @@
 
 #include "ring_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace ring_test;
 
@@ -31,11 +32,13 @@ TEST_CASE("any order of joins and leaves that ends with the same nodes gives the
       random.shuffle(nodes);
       const auto transient_nodes = random_nodes(random, 5);  // These join and leave again.
       const auto remove_if_present = [&incremental](const std::string& name) {
-        if (incremental.snapshot().find(name) != nullptr) incremental.remove(name);
+        if (lifering_test::held(incremental.snapshot()).find(name) != nullptr)
+          incremental.remove(name);
       };
       for (std::size_t i = 0; i < nodes.size(); ++i) {
         const ring_node& transient = transient_nodes[i % transient_nodes.size()];
-        if (incremental.snapshot().find(transient.name) == nullptr) incremental.add(transient);
+        if (lifering_test::held(incremental.snapshot()).find(transient.name) == nullptr)
+          incremental.add(transient);
         remove_if_present(nodes[i].name);  // In case a transient node had the same name.
         ring_node first = nodes[i];
         first.weight = weight_of(100 + random.below(3000));

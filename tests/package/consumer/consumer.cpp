@@ -145,7 +145,8 @@ bool members_join_in_memory() {
 
 bool a_client_begins_without_owners() {
   const lifering::ring_client client({.members = {"127.0.0.1:1"}});
-  return client.ring().owner("a") == nullptr;
+  const auto ring = client.ring();
+  return ring.owner("a") == nullptr;
 }
 
 bool a_cache_loads_a_key() {

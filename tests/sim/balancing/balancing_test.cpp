@@ -5,6 +5,7 @@
 #include "sim/balancing/balanced_cluster.hpp"
 #include "sim/balancing/faults.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace lifering;
 using namespace lifering::sim;
@@ -79,7 +80,8 @@ TEST_CASE("a shared tenant that becomes idle leaves no claim and no stale load",
   simulation.run(100);
   CHECK(simulation.assignees(tenant).size() > 3);  // Another burst may follow.
   simulation.run(100);
-  CHECK(simulation.ring_of(1).claim_of(simulation.tenants()[tenant].segment) == nullptr);
+  CHECK(lifering_test::held(simulation.ring_of(1)).claim_of(simulation.tenants()[tenant].segment) ==
+        nullptr);
   double reported_load = 0;
   for (member_id at = 1; at <= setup.members; ++at)
     reported_load += simulation.machine(at).load();
@@ -136,7 +138,7 @@ TEST_CASE("below the minimum load, no tenant moves and no tenant stays shared", 
   CHECK(simulation.load_moved == 0);
   simulation.jump(simulation.tenants().size() - 1, 100);
   simulation.run(60);
-  CHECK_FALSE(simulation.ring_of(1).claims().empty());
+  CHECK_FALSE(lifering_test::held(simulation.ring_of(1)).claims().empty());
   simulation.jump(simulation.tenants().size() - 1, 0);
   simulation.run(300);
   CHECK(greatest_fan_out(simulation) == 1);
@@ -337,7 +339,7 @@ TEST_CASE("a cluster-wide pause survives a rolling restart, and any member can e
     simulation.run(15);
   }
   CHECK(simulation.run(60).busiest > 1.8);
-  CHECK(simulation.ring_of(1).claims().empty());
+  CHECK(lifering_test::held(simulation.ring_of(1)).claims().empty());
   simulation.machine(5).set_cluster_paused(false);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
 }

@@ -5,6 +5,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -53,15 +54,15 @@ TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handof
   set_ring_coalescing_time(slow, 10s);  // It delays new rings from its join on.
   monitor(start_serving(slow)).join(seeds_of(late)).or_throw();
   REQUIRE(slow.await_agreement(patience));
-  REQUIRE(slow.ring().find("late") != nullptr);
+  REQUIRE(lifering_test::held(slow.ring()).find("late") != nullptr);
   late.drain();
   CHECK(lifering::extension(late).confirmed(300ms).outcome.error() == errc::timed_out);
-  CHECK(slow.ring().find("late") != nullptr);
+  CHECK(lifering_test::held(slow.ring()).find("late") != nullptr);
   auto confirmed = std::async(std::launch::async, [&] { return late.leave(patience); });
   while (confirmed.wait_for(10ms) != std::future_status::ready)
     slow.serve();  // Makes it publish the delayed ring.
   CHECK(confirmed.get());
-  CHECK(slow.ring().find("late") == nullptr);
+  CHECK(lifering_test::held(slow.ring()).find("late") == nullptr);
 }
 
 TEST_CASE("a member with a service address and a peer delays its leave so that clients can reroute",
@@ -83,7 +84,7 @@ TEST_CASE("a member with a service address and a peer delays its leave so that c
   std::future<lifering::result<>> left;
   leaver.leave(1h, into(left));
   if (has_peer && address != "none") {
-    REQUIRE(eventually([&] { return peer.ring().find("leaver") == nullptr; }));
+    REQUIRE(eventually([&] { return lifering_test::held(peer.ring()).find("leaver") == nullptr; }));
     CHECK(left.wait_for(500ms) == std::future_status::timeout);
     CHECK(find_member(peer, "leaver"));
     leaver.leave(4s, ignore_result);  // An earlier deadline shortens the wait, and is no error.
@@ -126,7 +127,7 @@ TEST_CASE("a leave succeeds even if the peers' rings keep changing and never equ
   for (unsigned weight = 1000; left.wait_for(1ms) != std::future_status::ready; ++weight)
     restless.update({.weight = lifering::weight::from_thousandths(weight)});
   CHECK(left.get());
-  CHECK(slow.ring().find("leaver") == nullptr);
+  CHECK(lifering_test::held(slow.ring()).find("leaver") == nullptr);
 }
 
 TEST_CASE("serve(), update() and drain() return only after the member's own ring has the change",
@@ -139,9 +140,9 @@ TEST_CASE("serve(), update() and drain() return only after the member's own ring
   seen.attach(second);
   monitor(second).join(seeds_of(first)).or_throw();
   second.serve();
-  REQUIRE(second.ring().find("b") != nullptr);
+  REQUIRE(lifering_test::held(second.ring()).find("b") != nullptr);
   second.update({.weight = 3});
-  CHECK(second.ring().find("b")->weight == 3);
+  CHECK(lifering_test::held(second.ring()).find("b")->weight == 3);
   std::string key = "k";
   while (!second.owns(key))
     key += 'k';
@@ -166,7 +167,8 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
   options.level = lifering::log_level::debug;
   options.log = [&](lifering::log_level, std::string_view line) {
     const auto* other = line.ends_with("updated.") ? drainer.exchange(nullptr) : nullptr;
-    if (other != nullptr) was_out.set_value(other->ring().find("b") == nullptr);
+    if (other != nullptr)
+      was_out.set_value(lifering_test::held(other->ring()).find("b") == nullptr);
   };
   cluster first(options);
   first.serve();
@@ -190,8 +192,8 @@ TEST_CASE(
   cluster& last = all.back();
   REQUIRE(monitor(last).wait_for(6, patience));
   const auto rings_with_last = [&] {
-    return std::ranges::count_if(all,
-                                 [](cluster& each) { return each.ring().find("m5") != nullptr; });
+    return std::ranges::count_if(
+        all, [](cluster& each) { return lifering_test::held(each.ring()).find("m5") != nullptr; });
   };
   last.drain();
   CHECK(last.await_agreement(patience));

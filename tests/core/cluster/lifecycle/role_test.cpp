@@ -3,6 +3,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/assertions/catch.hpp"
+#include "support/inspection/held.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -13,7 +14,7 @@ using lifering::member_phase;
 namespace {
 
 bool serves(const cluster& in, std::string_view name) {
-  return in.ring().find(name) != nullptr;
+  return lifering_test::held(in.ring()).find(name) != nullptr;
 }
 
 }  // namespace
