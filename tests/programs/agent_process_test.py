@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
@@ -283,6 +284,20 @@ class Service(Case):
         eventually(log.read_text)  # The agent logs only after it has begun to handle signals.
         process.terminate()
         self.assertEqual(process.wait(PATIENCE), 0)
+
+    def test_only_a_later_sigint_ends_a_leave_that_waits_for_a_frozen_peer(self):
+        peer = Agent(self, "peer")
+        for name, second_signal, status in ("a", signal.SIGTERM, 0), ("b", signal.SIGINT, 128 + signal.SIGINT):
+            agent = Agent(self, name, "--seeds", peer.address)
+            eventually(lambda: agent.send_command("agreement")["agreement"]["agreeing"] >= 1)
+            freeze(peer.process, True)
+            agent.process.terminate()
+            eventually(lambda: agent.has_reported("STOPPING=1"))
+            time.sleep(1.1)
+            agent.process.send_signal(second_signal)
+            ended = agent.process.wait(PATIENCE)
+            freeze(peer.process, False)
+            self.assertEqual(ended, status)
 
 
 class Flags(Case):

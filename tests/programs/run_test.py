@@ -123,13 +123,38 @@ class Signals(Case):
         member.resume()
         self.assert_leaves(peer, member)
 
-    def test_a_second_sigint_ends_a_leave_that_waits_for_a_frozen_peer(self):
-        peer, member = self.start_pair()
-        freeze(peer.process, True)
+    def test_a_sigint_that_a_wrapper_repeats_does_not_end_the_leave(self):
+        peer, member = self.start_pair("slow-finish")
+        began = time.monotonic()
+        for _ in range(2):
+            member.send(signal.SIGINT)
+        if time.monotonic() - began > 1:
+            self.skipTest("this machine took more than a second to deliver two signals")
+        member.expect("paused after run()").resume()
+        self.assert_leaves(peer, member)
+
+    def test_a_later_sigint_ends_the_process_after_either_signal(self):
+        for first in signal.SIGINT, signal.SIGTERM:
+            member = self.start(1, "slow-finish").expect("is ready")
+            member.send(first)
+            member.expect("paused after run()")
+            time.sleep(1.1)
+            member.send(signal.SIGINT)
+            with contextlib.suppress(BrokenPipeError):
+                member.resume()  # ThreadSanitizer runs the handler only once the member's read has returned.
+            self.assertEqual(member.status(), 128 + signal.SIGINT)
+
+    def test_sigpipe_is_ignored_only_from_the_first_signal_on(self):
+        peer, member = self.start_pair("slow-finish")
+        self.assertFalse(member.signals("SigIgn") >> (signal.SIGPIPE - 1) & 1)
         member.send(signal.SIGINT)
-        eventually(lambda: "is unready" in member.text().partition("is ready")[2])
-        member.send(signal.SIGINT)
-        self.assertEqual(member.status(), 128 + signal.SIGINT)
+        member.expect("paused after run()").send(signal.SIGPIPE)
+        member.resume()
+        self.assert_leaves(peer, member)
+
+    def test_a_blocked_sigterm_is_logged(self):
+        self.start(1, prefix=["env", "--block-signal=TERM"]).expect("SIGTERM is blocked")
+        self.assertNotIn("SIGTERM is blocked", self.start(2).expect("is ready").text())
 
     def test_after_a_leave_without_a_signal_run_restores_the_handlers(self):
         member = self.start(1, "leave", "slow-finish").expect("paused after run()")

@@ -7,6 +7,8 @@
 #include <atomic>
 #include <mutex>
 
+#include "base/system/stop_signal.hpp"
+
 namespace lifering::cluster_detail {
 namespace {
 
@@ -49,7 +51,7 @@ class process_signals {
     for (const int number : {SIGTERM, SIGINT})
       if (action_for(number).sa_handler == on_signal)
         ::sigaction(number, &previous(number), nullptr);
-    was_interrupted_ = false;
+    stop_.reset();
   }
 
   static void forget_signals() {
@@ -66,10 +68,10 @@ class process_signals {
       // A forked child has no member, so it reacts as it would have without us.
       ::sigaction(number, &previous(number), nullptr);
       ::raise(number);
-    } else if (number == SIGINT && was_interrupted_.exchange(true)) {
-      // Only a second Ctrl-C ends the process, because timeout(1) can send SIGTERM twice.
-      ::_exit(128 + number);
-    } else {
+    } else if (stop_.receive(number)) {
+      // Ctrl-C also ends the reader of `program | tee log`, so the next line of output would end
+      // the process in the middle of its leave.
+      if (action_for(SIGPIPE).sa_handler == SIG_DFL) ::signal(SIGPIPE, SIG_IGN);
       ::eventfd_write(arrived_, 1);
     }
     errno = saved_errno;
@@ -86,7 +88,7 @@ class process_signals {
   static inline std::atomic<pid_t> process_{0};
   /// An eventfd. It is never closed, because the handler may be running on another thread.
   static inline std::atomic<int> arrived_{-1};
-  static inline std::atomic<bool> was_interrupted_{false};
+  static inline base::stop_signal stop_;
   static inline struct sigaction previous_[2];
 };
 
@@ -121,6 +123,12 @@ signal_watch::~signal_watch() {
 void signal_watch::retake_signals() {
   const std::lock_guard lock(process_signals::mutex);
   if (process_signals::runs > 0) process_signals::take(true);
+}
+
+bool signal_watch::is_sigterm_blocked() {
+  sigset_t blocked;
+  ::pthread_sigmask(SIG_BLOCK, nullptr, &blocked);
+  return ::sigismember(&blocked, SIGTERM) == 1;
 }
 
 bool signal_watch::has_signal() const {

@@ -37,6 +37,8 @@ class signal_watch {
   /// Replaces the handlers again if any signal_watch exists. A framework such as Crow installs its
   /// own on another thread, before it listens.
   static void retake_signals();
+  /// Whether the calling thread blocks SIGTERM, as in a program that uses sigwait() or signalfd().
+  static bool is_sigterm_blocked();
 
   bool has_signal() const;
   /// Blocks until a signal has arrived, or cancel() has been called. Returns has_signal().

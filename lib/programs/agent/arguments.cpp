@@ -14,9 +14,9 @@ constexpr const char* help_before_flags =
 Runs one member of a lifering cluster. The agent reads commands from stdin, one per line. It writes
 events and responses to stdout, one JSON object per line, and logs to stderr.
 
-On SIGTERM or SIGINT, the agent leaves the cluster and exits within 5 s. A second signal of the same
-kind terminates it immediately. SIGHUP reloads the key files. Under systemd, use Type=notify: the
-agent reports readiness when it has joined a cluster or has started serving alone.
+On SIGTERM or SIGINT, the agent leaves the cluster and exits within 5 s. A SIGINT more than a second
+later terminates it immediately. SIGHUP reloads the key files. Under systemd, use Type=notify: the
+agent reports readiness when it has joined a cluster, or is serving alone or waiting for peers.
 With --key-file, all packets are encrypted unless --encryption sets a different mode.
 
 )";

@@ -94,7 +94,7 @@ class Members(dict):
         for process in self.values():
             process.send_signal(signal.SIGKILL if error else signal.SIGTERM)
         codes = {process.wait() for process in self.values()}
-        assert error or codes == {0}, f"the exit codes are {codes}"
+        assert error or codes <= {0}, f"the exit codes are {codes}"
 
 
 def protocol():
@@ -1072,12 +1072,13 @@ def leave_command():
         expect(hits(0, "a"), 500)
 
 
+def is_closed():
+    with socket.socket() as client:
+        return client.connect_ex(client_address(0)) != 0
+
+
 def unready_during_handoff():
     """A member that has closed its clients' port is not ready, however long its handoff takes."""
-    def is_closed():
-        with socket.socket() as client:
-            return client.connect_ex(client_address(0)) != 0
-
     with Members("--tolerated-outage", "60000", count=0) as members:
         members.start(0, "--control", f"{HOST}:11330")
         members.start(1)
@@ -1086,6 +1087,22 @@ def unready_during_handoff():
         eventually(is_closed)
         expect(control_status(0, "GET", "/ready"), 503)
         freeze(members[1], False)
+
+
+def repeated_signals():
+    """During the handoff, a repeated SIGTERM changes nothing, and a later SIGINT ends the process."""
+    with Members("--tolerated-outage", "600000", count=2) as members:
+        freeze(members[1], True)
+        members[0].terminate()
+        eventually(is_closed)
+        for number in signal.SIGTERM, signal.SIGINT:
+            time.sleep(1.1)
+            expect(members[0].poll(), None)
+            members[0].send_signal(number)
+        expect(members.pop(0).wait(PATIENCE), 128 + signal.SIGINT)
+        survivor = members.pop(1)  # It has lost its majority, so a leave would be slow.
+        survivor.kill()
+        survivor.wait()
 
 
 def pins():

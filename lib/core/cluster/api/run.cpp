@@ -17,7 +17,15 @@ namespace {
 /// Takes SIGTERM and SIGINT while it exists.
 class leave_signals final : component {
  public:
-  explicit leave_signals(const cluster& member) : member_(member) { member_.attach(*this); }
+  explicit leave_signals(const cluster& member) : member_(member) {
+    member_.attach(*this);
+    if (!signal_watch::is_sigterm_blocked()) return;
+    // Runbook: "SIGTERM is blocked"
+    member_.log(
+        log_level::warning,
+        "SIGTERM is blocked in the thread that called run(), so it may not make this member "
+        "leave. Unblock it, or turn off run_options::handle_signals and call leave() yourself.");
+  }
   ~leave_signals() override { member_.detach(*this); }
 
   bool has_arrived() const { return watch_.has_signal(); }
