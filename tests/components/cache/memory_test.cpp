@@ -1,5 +1,8 @@
 // The memory of a process with a cache.
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include <fstream>
 
@@ -39,6 +42,53 @@ TEST_CASE("a full store takes about its memory limit, also if tiny and large val
     CHECK(status_bytes("VmRSS") - empty < limit / 100 * 115);
     CHECK(status_bytes("VmRSS") - empty > limit / 100 * 85);
   }
+}
+
+/// The resident bytes in the mappings that a core dump omits.
+std::size_t bytes_excluded_from_dumps() {
+  std::ifstream mappings("/proc/self/smaps");
+  std::size_t sum = 0;
+  std::size_t kibibytes = 0;
+  for (std::string word; mappings >> word;) {
+    if (word == "Rss:") mappings >> kibibytes;
+    if (word == "dd") sum += kibibytes << 10;
+  }
+  return sum;
+}
+
+TEST_CASE("a core dump omits the entries of a store") {
+  const std::size_t before = bytes_excluded_from_dumps();
+  cache_detail::cache_store store(SIZE_MAX, 0);
+  std::size_t stored = 0;
+  for (const std::size_t size : {100U, 10'000U, 1'000'000U}) {
+    for (const std::size_t end = stored + (8 << 20); stored < end; stored += size)
+      REQUIRE(store.put(0, std::to_string(stored), std::string(size, 'v')));
+  }
+  CHECK(bytes_excluded_from_dumps() - before >= stored);
+}
+
+TEST_CASE("after mlockall(), a store faults in only the memory that it keeps") {
+  const auto page_faults = [] {
+    rusage usage{};
+    ::getrusage(RUSAGE_SELF, &usage);
+    return usage.ru_minflt;
+  };
+  cache_detail::cache_store store(SIZE_MAX, 0);
+  const std::string value(1000, 'v');
+  rlimit lockable{};
+  ::getrlimit(RLIMIT_MEMLOCK, &lockable);
+  if ((::geteuid() != 0 && lockable.rlim_cur != RLIM_INFINITY) || ::mlockall(MCL_FUTURE) != 0) {
+    WARN("skipped: this process may not lock enough memory");
+    return;
+  }
+  ::prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0);  // Huge pages would hide most of the faults.
+  const long before = page_faults();
+  const bool is_stored = store.put(0, "key", value);
+  const long faults = page_faults() - before;
+  ::munlockall();
+  ::prctl(PR_SET_THP_DISABLE, 0, 0, 0, 0);
+  CHECK(is_stored);
+  CHECK(faults * ::sysconf(_SC_PAGESIZE) < 8 << 20);
 }
 
 /// A member whose keys begin with the size of their value.

@@ -52,6 +52,9 @@ class pages {
   T& operator[](std::size_t index) const noexcept { return data_[index]; }
   T* data() const noexcept { return data_; }
 
+  /// A crashed process keeps its ports, and doesn't respond, until its core dump is written.
+  void exclude_from_core_dumps() noexcept { ::madvise(data_, size_ * sizeof(T), MADV_DONTDUMP); }
+
  private:
   T* data_ = nullptr;
   std::size_t size_ = 0;
