@@ -311,9 +311,7 @@ class slots_placement final : public placement_rule {
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
-    // The 0 stands for a parameter that no longer exists. Leaving it out would change the
-    // placement's id, and members with different ids reject each other.
-    id.add(options.segment_bits).add(std::uint64_t{0});
+    id.add(options.segment_bits);
   }
 
   built_table build(const placement_options& options, node_span nodes, const owner_table* previous,

@@ -26,10 +26,10 @@
 namespace lifering::wire {
 
 /// The version that this build writes, and the oldest that it still reads.
-inline constexpr std::uint8_t protocol_version = 2;
-inline constexpr std::uint8_t oldest_version = 2;
+inline constexpr std::uint8_t protocol_version = 1;
+inline constexpr std::uint8_t oldest_version = 1;
 /// The oldest protocol version that can read the packets of this build.
-inline constexpr std::uint8_t oldest_reader = 2;
+inline constexpr std::uint8_t oldest_reader = 1;
 
 /// The size of the header's fixed part, which comes before the cluster id.
 inline constexpr std::size_t envelope_prefix_size = 10;

@@ -515,7 +515,7 @@ def encoded(fields):
 
 
 def packet(fields):
-    return b"lr\2\2\0\1" + struct.pack(">I", len(encoded(fields))) + b"c" + encoded(fields)
+    return b"lr\1\1\0\1" + struct.pack(">I", len(encoded(fields))) + b"c" + encoded(fields)
 
 
 def fields_of(message):

@@ -313,7 +313,7 @@ struct member_with_verified_peer : receiving_member {
 
 TEST_CASE(
     "the greeting packet that opens a TCP transport connection matches its recorded encoding") {
-  const bytes recorded{'l', 'r', 2, 2, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
+  const bytes recorded{'l', 'r', 1, 1, 2, 1, 0, 0,   0,   19, 'c', 1, 0, 0,    0,
                        0,   0,   0, 0, 0, 0, 0, 255, 255, 10, 1,   0, 7, 0x1f, 0x0a};
   const wire::codec codec("c", nullptr, /*streams_only=*/true);
   bytes encoded;

@@ -157,7 +157,7 @@ TEST_CASE("foreign and malformed datagrams are dropped and counted") {
   std::vector<std::uint8_t> bytes;
   outsider.encode(packet, bytes);
   const std::string junk = "GET / HTTP/1.1";
-  const std::string endless{"lr\2\2\0\4\xff\xff\xff\xfftest", 14};
+  const std::string endless{"lr\1\1\0\4\xff\xff\xff\xfftest", 14};
 
   asio::ip::udp::socket socket(context, asio::ip::udp::v4());
   const auto to = to_asio<asio::ip::udp>(ours.driver().local_address(), false);

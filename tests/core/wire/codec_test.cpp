@@ -139,8 +139,8 @@ TEST_CASE("decoding distinguishes another protocol, another cluster and another 
   bytes[2] = wire::protocol_version + 1;
   CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
   CHECK(ours.explain(decode_error::wrong_version, bytes) ==
-        "incompatible protocol version: the peer uses version 3 (minimum supported: 3), but this "
-        "member uses version 2 (minimum supported: 2)");
+        "incompatible protocol version: the peer uses version 2 (minimum supported: 2), but this "
+        "member uses version 1 (minimum supported: 1)");
   bytes[2] = bytes[3] = wire::oldest_version - 1;
   CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
   bytes[0] = 'x';

@@ -1,4 +1,4 @@
-// The bytes of version 2 are stable. A change that breaks one of these files breaks clusters: it is
+// The bytes of version 1 are stable. A change that breaks one of these files breaks clusters: it is
 // a new version of the protocol, and lib/protocols.md has the rule for that.
 #include <algorithm>
 #include <cstdint>
@@ -175,51 +175,41 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
   const swim::view_entries entries{
       {{record_b(), 301, member_state::suspect}, {record_c(), 0, member_state::left}}, true};
   static const std::vector<std::pair<std::string, swim::packet>> all{
-      {"v2-empty", from_a()},
-      {"v2-ping", with_body(swim::ping{1, "b", 0x2'0001})},
-      {"v2-ping-request",
+      {"v1-empty", from_a()},
+      {"v1-ping", with_body(swim::ping{1, "b", 0x2'0001})},
+      {"v1-ping-request",
        with_body(swim::ping_request{2, "b", 0x2'0001, endpoint::v4({10, 0, 0, 2}, 7946), 500})},
-      {"v2-ack", with_body(swim::ack{0xffff'ffff'ffff'ffff})},
-      {"v2-nack", with_body(swim::nack{3})},
-      {"v2-sync-request", with_body(swim::sync_request{true, true})},
-      {"v2-sync-reply", with_body(swim::sync_reply{9})},
-      {"v2-view-rows", with_body(entries)},
-      {"v2-refusal",
+      {"v1-ack", with_body(swim::ack{0xffff'ffff'ffff'ffff})},
+      {"v1-nack", with_body(swim::nack{3})},
+      {"v1-sync-request", with_body(swim::sync_request{true, true})},
+      {"v1-sync-reply", with_body(swim::sync_reply{9})},
+      {"v1-view-rows", with_body(entries)},
+      {"v1-refusal",
        with_body(swim::rejection{swim::rejection_reason::name_in_use, "b is a member"})},
-      {"v2-refusal-of-a-message",
+      {"v1-refusal-of-a-message",
        with_body(swim::rejection{swim::rejection_reason::not_listening, "it takes no messages"})},
-      {"v2-refusal-of-ourselves", with_body(swim::rejection{swim::rejection_reason::ourselves,
+      {"v1-refusal-of-ourselves", with_body(swim::rejection{swim::rejection_reason::ourselves,
                                                             "its address leads to ourselves"})},
-      {"v2-user-message", with_body(swim::user_message{4, "hello"})},
-      {"v2-view-compare", with_body(swim::view_compare{{1, 0xffff'ffff'ffff'ffff}})},
-      {"v2-view-summary", with_body(swim::view_summary{128, {0, 127}, {1, 2}, {3, 4}})},
-      {"v2-view-delta",
+      {"v1-user-message", with_body(swim::user_message{4, "hello"})},
+      {"v1-view-compare", with_body(swim::view_compare{{1, 0xffff'ffff'ffff'ffff}})},
+      {"v1-view-summary", with_body(swim::view_summary{128, {0, 127}, {1, 2}, {3, 4}})},
+      {"v1-view-delta",
        with_body(swim::view_delta{{{record_c(), 9, member_state::failed}}, {0x1234, 0}})},
-      {"v2-broadcast-pull", with_body(swim::broadcast_pull{"b", 0x2'0001, 300})},
-      {"v2-news", all_updates()},
-      {"v2-flapping", flapping()},
-      {"v2-old-tombstone",
+      {"v1-broadcast-pull", with_body(swim::broadcast_pull{"b", 0x2'0001, 300})},
+      {"v1-news", all_updates()},
+      {"v1-flapping", flapping()},
+      {"v1-old-tombstone",
        with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 3600}}, {}})},
-      {"v2-metadata-pull", from_a()},
-      {"v2-metadata-push", from_a()},
-      {"v2-query-request", with_body(swim::query_request{300, 0x1234, "load", "now"})},
-      {"v2-query-reply", with_body(swim::query_reply{300, false, "0.5"})},
-      {"v2-inspect-request", with_body(swim::inspect_request{300, 4})},
-      {"v2-inspect-reply", with_body(swim::inspect_reply{300, endpoint::v4({10, 0, 0, 2}, 7946),
+      {"v1-query-request", with_body(swim::query_request{300, 0x1234, "load", "now"})},
+      {"v1-query-reply", with_body(swim::query_reply{300, false, "0.5"})},
+      {"v1-inspect-request", with_body(swim::inspect_request{300, 4})},
+      {"v1-inspect-reply", with_body(swim::inspect_reply{300, endpoint::v4({10, 0, 0, 2}, 7946),
                                                          true, "slots", "none"})},
-      {"v2-sync-reply-without-address", with_body(swim::sync_reply{9})},
-      {"v2-pins-and-claims",
+      {"v1-pins-and-claims",
        with_body(swim::view_delta{{{record_e(), 9, member_state::alive}}, {}})},
-      {"v2-seniority", with_seniority()},
+      {"v1-seniority", with_seniority()},
   };
   return all;
-}
-
-/// These recordings hold a message or a field that has been removed since. It is skipped when they
-/// are read, and it is no longer written.
-bool has_removed_field(const std::string& name) {
-  return name == "v2-sync-reply" || name == "v2-metadata-pull" || name == "v2-metadata-push" ||
-         name == "v2-flapping" || name == "v2-old-tombstone";
 }
 
 swim::packet from_b_alone() {
@@ -269,7 +259,7 @@ bytes encrypted_stream() {
 }
 
 /// A packet of the next version, as the compatibility rule allows: it has unknown fields in every
-/// message, and declares that version 2 can read it.
+/// message, and declares that version 1 can read it.
 bytes from_a_newer_node() {
   const auto later = raw_number(14, 5) + raw_bytes(99, "later");
   const auto address = raw_bytes(4, raw_bytes(1, std::string("\x0a\x00\x00\x02", 4)));
@@ -298,7 +288,6 @@ TEST_CASE("the golden bytes decode to the expected packets", "[wire][golden]") {
 TEST_CASE("packets encode to the golden bytes", "[wire][golden]") {
   codec packet_codec(cluster);
   for (const auto& [name, packet] : packets()) {
-    if (has_removed_field(name)) continue;
     INFO(name);
     bytes out;
     packet_codec.encode(packet, out);
@@ -308,7 +297,7 @@ TEST_CASE("packets encode to the golden bytes", "[wire][golden]") {
 
 TEST_CASE("the golden encrypted packet decrypts, and encrypts to the same bytes",
           "[wire][golden][encryption]") {
-  const auto recorded = read_golden("v2-sealed-ping");
+  const auto recorded = read_golden("v1-sealed-ping");
   CHECK(to_hex(encrypted_ping()) == to_hex(recorded));
   codec packet_codec(cluster, one_key());
   swim::packet received;
@@ -326,7 +315,7 @@ TEST_CASE("every kind of packet has a golden file", "[wire][golden]") {
 }
 
 TEST_CASE("the golden encrypted stream decodes frame by frame", "[wire][golden][encryption]") {
-  const auto recorded = read_golden("v2-sealed-stream");
+  const auto recorded = read_golden("v1-sealed-stream");
   wire::frame_reader frames;
   frames.feed(recorded);
   codec packet_codec(cluster, one_key());
@@ -341,7 +330,7 @@ TEST_CASE("the golden encrypted stream decodes frame by frame", "[wire][golden][
 }
 
 TEST_CASE("the golden challenge decodes, and encodes to the same bytes", "[wire][golden]") {
-  const auto recorded = read_golden("v2-challenge");
+  const auto recorded = read_golden("v1-challenge");
   CHECK(to_hex(challenge()) == to_hex(recorded));
   codec packet_codec(cluster);
   swim::packet received;
@@ -356,7 +345,7 @@ TEST_CASE("a packet of a newer version decodes, and a relay preserves its unknow
   codec packet_codec(cluster);
   swim::packet received;
   const auto newer = from_a_newer_node();
-  CHECK(to_hex(newer) == to_hex(read_golden("v3-newer-node")));
+  CHECK(to_hex(newer) == to_hex(read_golden("v2-newer-node")));
   REQUIRE(packet_codec.decode(newer, received) == decode_error::none);
   CHECK(std::get<swim::ping>(received.body).target == "b");
   REQUIRE(received.updates.size() == 1);
@@ -382,8 +371,8 @@ TEST_CASE("write the golden files that are missing", "[.record]") {
     packet_codec.encode(packet, out);
     record(name, out);
   }
-  record("v2-challenge", challenge());
-  record("v2-sealed-ping", encrypted_ping());
-  record("v2-sealed-stream", encrypted_stream());
-  record("v3-newer-node", from_a_newer_node());
+  record("v1-challenge", challenge());
+  record("v1-sealed-ping", encrypted_ping());
+  record("v1-sealed-stream", encrypted_stream());
+  record("v2-newer-node", from_a_newer_node());
 }

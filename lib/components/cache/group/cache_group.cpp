@@ -91,11 +91,11 @@ void cache_group::meet_other_group(node_id from, const report& peer_report) {
 // that group; see node_record::seniority().
 void cache_group::set_seniority(const view& peer_view) {
   node_record next = view_.own_record();
-  if (peer_view.group_id == 0 || contains(peer_view.group_id) || !next.later_fields.empty()) return;
+  if (peer_view.group_id == 0 || contains(peer_view.group_id) || next.join_number != 0) return;
   std::uint64_t last = 0;
   for (const node_record& each : peer_view.members)
-    last = std::max(last, each.seniority().first);
-  append_number(next.later_fields, last + 1);
+    last = std::max(last, each.join_number);
+  next.join_number = last + 1;
   update_own_record(std::move(next));
 }
 

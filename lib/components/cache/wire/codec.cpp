@@ -16,7 +16,7 @@ namespace {
 
 /// The most elements that a list in a received message may have.
 constexpr std::size_t max_list_size = 1 << 16;
-/// A received age of a group is kept below this, so that arithmetic with it can't overflow.
+/// A received age of a group may not exceed this, so that arithmetic with it can't overflow.
 constexpr std::uint64_t max_group_age = std::uint64_t{1} << 60;
 /// When the output buffer grows for a large value, it reserves this many extra bytes for the
 /// message's remaining fields.
@@ -45,6 +45,7 @@ struct writer {
   }
   void put(const std::string& text) { put(std::string_view(text)); }
   void put(const entry_batch& batch) { put(batch.bytes); }
+  void put(duration age) { put_varint(static_cast<std::uint64_t>(age.count())); }
   void put(const payload& body) {
     put_varint(body.index());
     std::visit([this](const auto& each) { this->put(each); }, body);
@@ -93,6 +94,7 @@ struct reader {
     return text;
   }
   void get(std::string& text) { text = get_bytes(in.size()); }
+  void get(duration& age) { age = duration(get_varint(max_group_age)); }
   entry_batch::entry get_entry() {
     entry_batch::entry next{get_bytes(max_key_size), {}};
     if (get_varint(1) == 1) next.value = get_bytes(max_saved_size);
@@ -178,19 +180,14 @@ struct reader {
 void encode(const message& outgoing, std::string& out) {
   writer sink{out};
   sink.put(outgoing);
-  std::string later_fields;
-  if (const auto* sent = std::get_if<report>(&outgoing.body); sent && sent->group_age != duration{})
-    append_number(later_fields, static_cast<std::uint64_t>(sent->group_age.count()));
-  sink.put(later_fields);
+  sink.put(std::string_view());  // A later version may put new fields into this string.
 }
 
 std::optional<message> decode(std::string_view& bytes, const node_settings& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
-  std::string_view later_fields = source.get_bytes(bytes.size());
-  if (auto* received = std::get_if<report>(&result.body))
-    received->group_age = duration(take_number(later_fields) % max_group_age);
+  source.get_bytes(bytes.size());  // The fields of a later version.
   if (!source.is_valid) return std::nullopt;
   return result;
 }

@@ -26,11 +26,11 @@ std::uint64_t random_number();
 
 /// The version of the protocol that this build implements. lib/protocols.md has the rules for
 /// versions.
-inline constexpr std::uint8_t protocol_version = 8;
+inline constexpr std::uint8_t protocol_version = 1;
 /// The oldest version of a peer that this build can read.
-inline constexpr std::uint8_t oldest_version = 8;
+inline constexpr std::uint8_t oldest_version = 1;
 /// The oldest version of a peer that can read this build's messages.
-inline constexpr std::uint8_t oldest_reader = 8;
+inline constexpr std::uint8_t oldest_reader = 1;
 
 /// The hash by which others can recognize a node's secret without knowing it.
 std::uint64_t commitment_to(std::uint64_t secret);

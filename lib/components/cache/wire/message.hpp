@@ -85,22 +85,19 @@ struct node_record {
   std::uint16_t lease_ms = 0;  ///< The node's `cache_node_options::lease`.
   /// The hash of the secret by which the node proves its id; see framing.hpp.
   std::uint64_t commitment = 0;
-  /// Encoded fields that were added to the protocol later. They begin with the number that
-  /// seniority() returns. Fields that this version doesn't know are kept and passed on.
+  /// 0 for the nodes that bootstrapped the group. A later node takes the highest number in the
+  /// group plus 1.
+  std::uint64_t join_number = 0;
+  /// The encoded fields that a later version has added. They are kept and passed on.
   std::string later_fields{};
 
-  /// A sort key that orders the nodes by when they joined the group, the oldest first. Its number
-  /// is 0 for the nodes that bootstrapped the group. A later node takes the highest number in the
-  /// group plus 1.
-  std::pair<std::uint64_t, node_id> seniority() const {
-    std::string_view bytes = later_fields;
-    return {take_number(bytes), id};
-  }
+  /// A sort key that orders the nodes by when they joined the group, the oldest first.
+  std::pair<std::uint64_t, node_id> seniority() const { return {join_number, id}; }
 
   static auto fields(auto& self) {
     return std::tie(self.id, self.name, self.zone, self.address, self.weight, self.version,
                     self.leaving, self.claims, self.votes, self.replicas, self.lease_ms,
-                    self.commitment, self.later_fields);
+                    self.commitment, self.join_number, self.later_fields);
   }
   friend bool operator==(const node_record&, const node_record&) = default;
 };
@@ -219,7 +216,7 @@ struct report {
   /// view. Partial reports are sent only to members of the sender's view.
   std::uint64_t digest = 0;
   /// How long ago the sender's group was bootstrapped. It is a duration, since the clocks of two
-  /// hosts can't be compared. Partial reports omit it. encode() appends it after `fields`.
+  /// hosts can't be compared. It is 0 in a partial report.
   duration group_age{};
 
   /// Whether the report has only the changes to the sender's view, instead of the whole view.
@@ -233,7 +230,8 @@ struct report {
   bool removes(node_id id) const { return std::ranges::count(tombstones, id, &tombstone::id) != 0; }
   static auto fields(auto& self) {
     return std::tie(self.current, self.tombstones, self.assignments, self.lease, self.has_entries,
-                    self.wants_reply, self.preliminary, self.requests_admission, self.digest);
+                    self.wants_reply, self.preliminary, self.requests_admission, self.digest,
+                    self.group_age);
   }
 };
 

@@ -219,7 +219,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   CHECK(member.self().services["lifering.port.cache"] == host + ":12400");
 }
 
-const std::string greeting = "lifering-shards\10\10" + std::string(16, 'n');
+const std::string greeting = "lifering-shards\1\1" + std::string(16, 'n');
 
 std::string number(std::uint64_t value) {
   std::string bytes;
@@ -320,7 +320,7 @@ TEST_CASE("the allow list accepts the same sources on the gossip port and on the
     return sources;
   };
   // Gossip responds to a frame that it can't decrypt by reporting that it lacks the key.
-  const std::string frame = "lr\2\2\1\1" + std::string(4, '\0') + "c";
+  const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
   const auto shards_at =
       lifering::endpoint::parse(member.self().services["lifering.port.cache"]).value();
   CHECK(sources_served(member.self().address.port, frame) == allowed);

@@ -43,7 +43,7 @@ TEST_CASE("the versions of the library and of its protocol are labels of a metri
   const std::string version = lifering::detail::build_version();
   CHECK_THAT(to_prometheus(to_metrics(measurements{}, lifering::ring_snapshot(), {})),
              Catch::Matchers::ContainsSubstring("\nlifering_build_info{version=\"" + version +
-                                                "\",protocol=\"2\"} 1\n"));
+                                                "\",protocol=\"1\"} 1\n"));
 }
 
 TEST_CASE("every counter and gauge of the protocol and the network is exported as a metric",
