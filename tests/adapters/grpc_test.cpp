@@ -844,6 +844,19 @@ TEST_CASE("a process that has lost its name forwards no calls by its outdated ri
   CHECK(got.is_marked_not_executed);
 }
 
+TEST_CASE("a member that lacks its quorum fails a call immediately, and says why") {
+  lifering::testing::network network;
+  auto options = network.options("a");
+  options.seeds = {};
+  options.quorum = 2;
+  const node alone(options, {.router = {.routing_timeout = 1h}});
+  REQUIRE(eventually([&] { return lifering::detail::lacks_members(alone.cluster); }));
+  const reply failed = alone.call("Write", "key");
+  CHECK(failed.status.error_code() == grpc::UNAVAILABLE);
+  CHECK(failed.is_marked_not_executed);
+  CHECK_THAT(failed.status.error_message(), Catch::Matchers::ContainsSubstring("quorum of 2"));
+}
+
 TEST_CASE("a restarted member does not inherit the reconnect backoff of its previous run") {
   settings given{.router = {.routing_timeout = 20s}};
   for (const char* name :

@@ -137,7 +137,9 @@ TEST_CASE("the why command diagnoses each misconfiguration, by member name and b
   check(5, {"--placement", "classic"}, "wrong_placement");
   check(6, {"--advertise", "10.77.0.99"}, "wrong_address");
   const auto duplicate = at.start(7, {"--name", "n2"});
-  duplicate->wait_for_event("failed", "n2");
+  duplicate->child().wait_for_line(
+      [](const std::string& line) { return line.find("waiting for its name") != line.npos; },
+      agent_patience);
   at.check_why("n2", "name_in_use");
   at.check_why(at.net.address(7), "name_in_use");
 }

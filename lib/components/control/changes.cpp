@@ -37,6 +37,7 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   const auto timeout = timeout_parameter(req);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(local).running()) throw std::system_error(errc::stopped);
+  const bool was_waiting = detail::lacks_members(local);
   phase == member_phase::draining ? local.drain() : extension(local).uncordon();
   const auto confirmed = wait ? extension(local).confirmed(timeout) : peer_confirmations{};
   // A timeout isn't thrown. `lagging` lists the members that have not confirmed the change, and we
@@ -47,11 +48,19 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   if (wait) body["lagging"] = lagging;
   if (phase == member_phase::draining) warn_if_last_owner(local, local.self(), body);
   const std::string distrust = extension(local).reason_to_distrust_ring();
-  const bool is_kept_out = distrust.starts_with("rejected") || extension(local).lacks_members();
+  const bool is_waiting = detail::lacks_members(local);
+  const bool is_kept_out = distrust.starts_with("rejected") || is_waiting;
   if (phase == member_phase::serving && (is_kept_out || local.self().phase != phase)) {
     const auto state =
         is_kept_out ? distrust : "unhealthy, is leaving, or has not joined the cluster";
-    return error_response(503, "failed to uncordon this member: it is " + state, body);
+    // A script would retry after a 503, and its second request would override the wait.
+    return error_response(is_waiting ? 409 : 503, "failed to uncordon this member: it is " + state,
+                          body);
+  }
+  if (phase == member_phase::serving && was_waiting) {
+    body["warning"] =
+        "this member now serves without the missing members; if it still lists any that are gone, "
+        "run lifering force-leave for each, or their keys have no owner";
   }
   const std::string applied_but = "the change was applied, but ";
   if (!lagging.empty()) {

@@ -122,8 +122,11 @@ class Health(Case):
         self.check_health(a)
         c.post("/leave")
         self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a"])
+        eventually(lambda: b.fetch("GET", "/ready")[0] == 503)
+        b.post("/drain")
+        self.assertEqual(b.fetch("POST", "/uncordon")[0], 409)  # It undoes the drain, and must not be retried blindly.
         for each in a, b:
-            each.post("/uncordon")
+            self.assertIn("serves without the missing members", each.post("/uncordon")["warning"])
         self.check_health(a, "only 2 of the 3 members")
         eventually(lambda: "However, the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
 

@@ -22,13 +22,22 @@ bool quorum_tracker::is_met() const noexcept {
 bool quorum_tracker::on_ack(std::uint64_t sequence, member_index peer) {
   if (sequence != call_.sequence) return false;
   if (shared_.is_present(peer)) call_.responders.insert(peer);
-  if (suffice(call_.responders)) call_ = {};
   return true;
+}
+
+bool quorum_tracker::is_udp_blocked() const noexcept {
+  return std::ranges::any_of(shared_.blocked_paths(), [this](const blocked_path& path) {
+    return path.protocol == transport_protocol::udp &&
+           path.seen + detector_.isolation_time() > shared_.now();
+  });
 }
 
 void quorum_tracker::advance() {
   if (shared_.settings.quorum <= 1u) return;
-  if (detector_.suspicions() == 0 || !shared_.running()) {
+  // Only responses end a roll call that has failed, because peers that can't hear us still refute
+  // our suspicions. Evidence: the scenario damped-and-needed-but-cannot-send.
+  const bool is_needless = detector_.suspicions() == 0 && shared_.now() < call_.deadline;
+  if (is_needless || !shared_.running() || suffice(call_.responders) || is_udp_blocked()) {
     call_ = {};
   } else if (!call_.sequence && detector_.has_own_accusation()) {
     // An ordinary failure is over before the first round.

@@ -3,8 +3,7 @@
 // Normally the member list tells. But a small minority can take a minute to remove a large
 // majority, since most of its probes and gossip are lost. So if a probe of ours has failed, and
 // suspicions persist, we hold a *roll call*: we ping all peers, and count those that respond.
-// Evidence: the scenario
-// quorum-two-of-100.
+// Evidence: the scenario quorum-two-of-100.
 #pragma once
 
 #include <cstdint>
@@ -41,6 +40,9 @@ class quorum_tracker {
 
   /// Whether we and these peers are enough.
   bool suffice(const auto& peers) const noexcept;
+  /// Whether a peer has recently responded only over TCP. It would miss a roll call, so the member
+  /// list must decide. Evidence: the scenario quorum-without-datagrams.
+  bool is_udp_blocked() const noexcept;
 
   shared_state& shared_;
   const failure_detector& detector_;
