@@ -11,7 +11,12 @@ namespace {
 using swim::precedence;
 
 /// Clusters up to this size have every entry checked after every step.
-constexpr member_id entries_per_step = 8;
+constexpr member_id max_entries_per_step = 8;
+
+/// In the largest clusters each entry costs a cache miss, and there are millions of steps.
+member_id entries_per_step(member_id member_count) noexcept {
+  return member_count > 300 ? 1 : std::min(max_entries_per_step, member_count);
+}
 
 }  // namespace
 
@@ -83,12 +88,12 @@ void checkers::on_step(member_id at, const swim::packet* received) {
   check_entry(at, at);
   if (received != nullptr) check_received_entries(at, *received);
   // In larger clusters the entries take turns, so each is checked every few steps.
-  for (member_id i = 0; i < std::min(entries_per_step, cluster_.size()); ++i) {
+  for (member_id i = 0; i < entries_per_step(cluster_.size()); ++i) {
     check_entry(at, mine.next_entry);
     mine.next_entry = mine.next_entry % cluster_.size() + 1;
   }
   check_sizes(at);
-  if (++mine.steps >= std::max<std::size_t>(cluster_.size() / entries_per_step, 1)) {
+  if (++mine.steps >= cluster_.size() / entries_per_step(cluster_.size())) {
     mine.steps = 0;
     check_view(at);
   }
@@ -102,7 +107,7 @@ void checkers::check_received_entries(member_id at, const swim::packet& received
   check(received.from.name);
   for (const auto& item : received.updates)
     check(item.member_name());
-  if (cluster_.size() <= entries_per_step) return;
+  if (cluster_.size() <= max_entries_per_step) return;
   if (const auto* chunk = std::get_if<swim::view_entries>(&received.body)) {
     for (const auto& entry : chunk->entries)
       if (entry.record) check(entry.record->name());

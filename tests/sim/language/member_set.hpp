@@ -38,7 +38,13 @@ class member_set {
   member_id greatest() const noexcept;
   bool is_all() const noexcept;
 
-  void add(member_id member) { ranges_.push_back({member, member}); }
+  void add(member_id member) {
+    if (!ranges_.empty() && ranges_.back().last + 1 == member) {
+      ranges_.back().last = member;
+    } else {
+      ranges_.push_back({member, member});
+    }
+  }
 
   std::string to_string() const;
 
