@@ -58,9 +58,12 @@ swim::packet empty_packet(const swim::record& self) {
 }
 
 void datagram_handshake::expire(base::time_point now) {
-  const auto has_expired = [now](const auto& each) { return now > each.expires; };
-  echoes_.remove_if(has_expired);
-  requests_.remove_if(has_expired);
+  const auto remove_expired = [now](auto& oldest_first) {
+    while (!oldest_first.empty() && now > oldest_first.front().expires)
+      oldest_first.pop_front();
+  };
+  remove_expired(echoes_);
+  remove_expired(requests_);
 }
 
 datagram_handshake::decision datagram_handshake::receive(const swim::packet& decoded,
