@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "sim/crowd.hpp"
+#include "sim/simulation.hpp"
 #include "support/assertions/catch.hpp"
 
 using namespace lifering;
@@ -52,4 +53,16 @@ TEST_CASE("the rings of up to 100 members usually agree within 50 ms of a change
     if (in.rings_agree()) ++agreements;
   }
   CHECK(agreements >= 30);
+}
+
+TEST_CASE("an idle member sends less than 2 kB/s on any network that the guarantees allow",
+          "[scale][long]") {
+  // Round trips are shorter than the profile's probe_timeout.
+  const std::string network =
+      GENERATE("latency 1ms..1ms", "latency 60ms..60ms", "latency 99ms..99ms", "latency 1ms..99ms",
+               "profile wan\nlatency 400ms..500ms", "profile wan\nlatency 740ms..740ms");
+  const std::string text = "nodes 100\n" + network + "\nloss 0.1\nencrypted\nuntil 90s\n" +
+                           "expect at most 2000 bytes per second after 45s";
+  INFO(text);
+  CHECK(simulation(parse_scenario(text, "idle"), 1).run().passed());
 }
