@@ -822,6 +822,31 @@ TEST_CASE("a table has the correct owners below and above 255 members") {
   }
 }
 
+TEST_CASE("a table of 1,000 members has the correct owners with each advised segment_bits",
+          "[long]") {
+  const std::uint32_t bits = GENERATE(18U, 22U);
+  std::vector<lifering::member> members(1000);
+  std::vector<lifering::ring_node> nodes;
+  for (std::size_t i = 0; i < members.size(); ++i)
+    nodes.push_back({members[i].name = std::to_string(1000 + i)});
+  lifering::hash_ring ring(lifering::placement_options::slots(bits));
+  ring.assign(nodes);
+  lifering::control::cached_table large{ring.snapshot(), lifering::member_list(members)};
+  large.encode({}, "test");
+
+  const scratch_directory directory;
+  const lifering::control::listening_socket listener(directory / "s");
+  scripted_server server(listener.socket());
+  server.respond_with(status_200 + large.encoded->content.body);
+  const lifering::ring_client client({.members = {directory / "s"}, .timeout = 60s});
+  REQUIRE(client.wait_for_table(agent_patience));
+  const auto table = client.ring();
+  for (int i = 0; i < 1000; ++i) {
+    const std::string key = "key-" + std::to_string(i);
+    REQUIRE(table.owner(key)->name == large.ring.owner(key)->name);
+  }
+}
+
 TEST_CASE("a client that specifies no ring follows the cluster ring") {
   served_cluster all;
   auto given = all.options('a');

@@ -7,6 +7,7 @@
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/http.hpp>
+#include <lifering/state_map.hpp>
 #include <thread>
 
 #include "support/assertions/attempts.hpp"
@@ -147,6 +148,40 @@ TEST_CASE("a member doesn't contain its router's secret, so printing it can't re
   CHECK(only.member.self().services.empty());
   CHECK(only.member.members().find("m1")->services.empty());
   CHECK(only.member.owner("key")->services.empty());
+}
+
+TEST_CASE("the router, pins and a state map agree on owners with more than 2^16 segments") {
+  const std::uint32_t bits = GENERATE(18U, 20U, 22U);
+  const auto with_bits = [bits](int number) {
+    options settings = numbered(number);
+    settings.placement.segment_bits = bits;
+    return settings;
+  };
+  service first(with_bits(1));
+  REQUIRE(eventually([&] { return first.member.owns("key"); }));
+  state_map<int> state(first.member, {.expiry = 1h});
+  const auto has_state = [&](const std::string& key) {
+    auto held = state.lock(key).or_throw();
+    const bool had_value = held.has_value();
+    if (!had_value) held.emplace(1);
+    held.commit();
+    return had_value;
+  };
+
+  options pinning = with_bits(2);
+  pinning.pins = {"/pinned-1", "/pinned-2", "/pinned-3"};
+  service second(pinning);
+  for (const std::string& key : pinning.pins)
+    REQUIRE(eventually([&] { return get(18001, key) == "m2"; }));
+  REQUIRE(eventually(
+      [&] { return first.member.ring().fingerprint() == second.member.ring().fingerprint(); }));
+  for (int i = 0; i < 20; ++i) {
+    const std::string key = "/key-" + std::to_string(i);
+    const std::string owner = first.member.owner(key)->name;
+    CHECK(eventually([&] { return get(18001, key) == owner && get(18002, key) == owner; }));
+    // Only the owner keeps state.
+    CHECK(eventually([&] { return (has_state(key) && has_state(key)) == (owner == "m1"); }));
+  }
 }
 
 TEST_CASE("a repeated header is rejected even if a noexcept key function reads it from a copy") {
