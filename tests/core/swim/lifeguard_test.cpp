@@ -158,12 +158,12 @@ TEST_CASE(
     "Lifeguard IV-B: a suspicion lasts from alpha log10(n) probe intervals to beta times as long",
     "[swim][paper]") {
   const bool confirmed = GENERATE(false, true);
-  fixture tested(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
+  fixture tested(49, piggyback_only());  // 5 * 1.698 * 1 s = 8.49 s
   const auto start = tested.now();
   for (std::size_t by = 1; by <= (confirmed ? 4u : 2u); ++by)
     tested.receive(by, tested.suspect(9, by));
   // One confirmation of three puts the timeout halfway between Min and Max.
-  const base::duration expected = confirmed ? 10'535'000us : (10'535'000us + 63'210'000us) / 2;
+  const base::duration expected = confirmed ? 8'490'000us : (8'490'000us + 50'940'000us) / 2;
   run_suspicion_to(tested, 9, start + expected - 1ms);
   tested.receive(2, tested.suspect(9, 2));  // Unlike in the paper, two accusers must persist.
   CHECK(tested.state(9) == member_state::suspect);

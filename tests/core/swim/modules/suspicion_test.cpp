@@ -73,17 +73,19 @@ TEST_CASE("the minimum suspicion timeout is constant for up to ten members", "[s
   for (const std::size_t members : {0u, 1u, 2u, 5u, 9u, 10u})
     CHECK(suspicion_minimum(4, members, 1s) == 4s);
   CHECK(suspicion_minimum(4, 12, 1s) > 4s);
-  CHECK(suspicion_minimum(4, 100, 1s) == 8s);  // memberlist's LAN table
-  CHECK(suspicion_minimum(4, 1000, 1s) == 12s);
-  CHECK(suspicion_minimum(4, 10'000, 1s) == 16s);
+}
+
+TEST_CASE("the minimum suspicion timeout stops growing at 100 members", "[swim]") {
+  CHECK(suspicion_minimum(4, 99, 1s) < 8s);
+  for (const std::size_t members : {100u, 101u, 1000u, 10'000u})
+    CHECK(suspicion_minimum(4, members, 1s) == 8s);
 }
 
 TEST_CASE("the minimum suspicion timeout scales with log(members), the multiplier and the interval",
           "[swim]") {
-  CHECK(suspicion_minimum(5, 128, 1s) == 10'535ms);  // Lifeguard's setup: 10.54 s
-  CHECK(suspicion_minimum(4, 50, 1s) == 6'792ms);    // the logarithm kept to three places
-  CHECK(suspicion_minimum(2, 128, 500ms) == 2'107ms);
-  CHECK(suspicion_minimum(6, 128, 5s) == 63'210ms);
+  CHECK(suspicion_minimum(4, 50, 1s) == 6'792ms);  // the logarithm kept to three places
+  CHECK(suspicion_minimum(2, 50, 500ms) == 1'698ms);
+  CHECK(suspicion_minimum(6, 50, 5s) == 50'940ms);
 }
 
 TEST_CASE("a suspicion counts each accuser once, up to max_accusers", "[swim]") {
