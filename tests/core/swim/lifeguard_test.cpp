@@ -42,10 +42,10 @@ TEST_CASE(
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
   // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
   // And one nack is enough to show that the missing ones are not our fault.
-  fixture tested(9, piggyback_only());
+  fixture tested(9, with_short_timeout(piggyback_only()));
   tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
-  tested.run_to(direct.at + 600ms);
+  tested.run_to(direct.at + 400ms);
   const auto requests = tested.datagrams_with<ping_request>();
   REQUIRE(requests.size() == 3);
   for (unsigned i = 0; i < nacks; ++i) {

@@ -85,7 +85,7 @@ TEST_CASE("SWIM 3.1: an indirect prober pings the target and forwards its ack", 
 
 TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has failed",
           "[swim][paper]") {
-  fixture tested(9, only_swim());
+  fixture tested(9, with_short_timeout(only_swim()));
   tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);
@@ -112,7 +112,7 @@ TEST_CASE("SWIM 3.1: an ack through any indirect prober is as good as a direct o
 
 TEST_CASE("SWIM 3.1: an ack with the sequence number of another period is ignored",
           "[swim][paper]") {
-  fixture tested(1, only_swim());
+  fixture tested(1, with_short_timeout(only_swim()));
   tested.make_all_unresponsive();
   const auto first = std::get<ping>(tested.next_ping().content.body);
   tested.receive(1, tested.packet_with(1, ack{first.sequence - 1}));
@@ -172,7 +172,7 @@ TEST_CASE("SWIM 4.1: of two updates the one sent less often goes first", "[swim]
 TEST_CASE(
     "SWIM 4.2: a failed probe causes a suspicion, not a failure, and the suspicion is gossiped",
     "[swim][paper]") {
-  fixture tested(9, only_swim());
+  fixture tested(9, with_short_timeout(only_swim()));
   tested.make_all_unresponsive();
   const fixture::sent direct = tested.next_ping();
   const std::size_t target = tested.peer_at(direct.to);

@@ -76,12 +76,12 @@ TEST_CASE("suspects are not chosen as indirect probers", "[swim]") {
 TEST_CASE(
     "an ack that arrives after its probe has ended extends the next probe timeout for that peer",
     "[swim]") {
-  fixture tested(1);
+  fixture tested(1, with_short_timeout(paper_settings()));
   tested.make_all_unresponsive();
   const fixture::sent first = tested.next_ping();
-  tested.run_to(first.at + 1500ms);
+  tested.run_to(first.at + 1950ms);
   tested.receive(1, tested.packet_with(1, ack{std::get<ping>(first.content.body).sequence}));
-  CHECK(tested.machine.peers().front().round_trip == 1500ms);
+  CHECK(tested.machine.peers().front().round_trip == 1950ms);
   tested.streams.clear();
   tested.run_for(2s);
   CHECK(tested.streams.empty());
@@ -115,7 +115,7 @@ TEST_CASE(
   if (is_acked)
     tested.handle(
         stream_received{tested.streams.front().stream, tested.packet_with(target, ack{sequence})});
-  tested.run_to(direct.at + 1001ms);
+  tested.run_to(direct.at + 1501ms);
   CHECK(tested.state(target) == (is_acked ? member_state::alive : member_state::suspect));
   CHECK(tested.machine.stats().stream_probes_saved == (is_acked ? 1 : 0));
 }
@@ -154,9 +154,9 @@ TEST_CASE("a refused TCP connection alone does not end a probe early", "[swim]")
   const std::size_t target = tested.peer_at(direct.to);
   tested.run_to(direct.at + 501ms);
   tested.handle(stream_ended{tested.streams.front().stream, errc::unreachable});
-  tested.run_to(direct.at + 999ms);
+  tested.run_to(direct.at + 1499ms);
   CHECK(tested.state(target) == member_state::alive);
-  tested.run_to(direct.at + 1000ms);
+  tested.run_to(direct.at + 1500ms);
   CHECK(tested.state(target) == member_state::suspect);
 }
 

@@ -117,7 +117,7 @@ TEST_CASE("a stall extends a running suspicion by more than the stall's length",
   // Six members: 5 s to 30 s; confirmed by three: 5 s.
   fixture tested(5);
   const auto start = tested.now();
-  tested.unresponsive.insert(5);
+  tested.acks_indirectly.insert(5);  // A further accuser would reset the timeout.
   for (std::size_t by = 1; by <= 4; ++by)
     tested.receive(by, tested.suspect(5, by));
   tested.run_to(start + 1s);

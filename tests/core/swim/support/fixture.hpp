@@ -24,6 +24,12 @@ inline constexpr base::time_point start_time{std::chrono::hours(1)};
 /// probes, alpha 5 and beta 6.
 config paper_settings();
 
+/// A probe lasts at least three timeouts. With these settings, they fit into the protocol period.
+inline config with_short_timeout(config settings) {
+  settings.timing.probe_timeout = std::chrono::milliseconds{300};
+  return settings;
+}
+
 class fixture {
  public:
   /// The tested member is "m0" and already knows `peers` others, "m1" and so on, as alive.
