@@ -14,30 +14,54 @@ bool quorum_tracker::suffice(const auto& peers) const noexcept {
 
 bool quorum_tracker::is_met() const noexcept {
   if (!shared_.settings.quorum) return true;
-  const bool has_no_contact = shared_.connectivity() == connectivity::isolated ||
-                              shared_.is_rejected() || shared_.now() >= call_.deadline;
+  const bool is_isolated =
+      shared_.connectivity() == connectivity::isolated && shared_.now() >= isolation_deadline_;
+  const bool has_no_contact =
+      is_isolated || shared_.is_rejected() || shared_.now() >= call_.deadline;
   return suffice(shared_.table.others().first(has_no_contact ? 0 : shared_.peer_count()));
 }
 
 bool quorum_tracker::on_ack(std::uint64_t sequence, member_index peer) {
   if (sequence != call_.sequence) return false;
   if (shared_.is_present(peer)) call_.responders.insert(peer);
+  if (suffice(call_.responders)) call_ = {};
   return true;
 }
 
-bool quorum_tracker::is_udp_blocked() const noexcept {
-  return std::ranges::any_of(shared_.blocked_paths(), [this](const blocked_path& path) {
+void quorum_tracker::ping_peers(std::uint64_t sequence, const std::set<member_index>& except) {
+  const bool is_udp_blocked = std::ranges::any_of(shared_.blocked_paths(), [this](auto& path) {
     return path.protocol == transport_protocol::udp &&
-           path.seen + detector_.isolation_time() > shared_.now();
+           path.seen + 2 * detector_.isolation_time() > shared_.now();
   });
+  for (const member_index id : shared_.table.others()) {
+    if (except.contains(id)) continue;
+    shared_.send_ping(shared_.record_of(id), sequence);
+    // Evidence: the scenario quorum-without-datagrams.
+    if (!is_udp_blocked) continue;
+    streams_.probe(shared_.record_of(id), sequence, [=, this](const stream_outcome& outcome) {
+      if (!outcome.error) on_ack(sequence, id);
+    });
+  }
 }
 
 void quorum_tracker::advance() {
-  if (shared_.settings.quorum <= 1u) return;
+  if (!shared_.settings.quorum) return;
+  // We may seem isolated only because our last few probes all went to failed members, so we ask
+  // every peer first. Evidence: the scenario quorum-exactly-survives.
+  if (shared_.connectivity() != connectivity::isolated) {
+    isolation_deadline_ = base::never;
+  } else if (isolation_deadline_ == base::never) {
+    isolation_deadline_ = shared_.now() + 2 * shared_.probe_interval();
+    ping_peers(shared_.next_sequence());
+  }
+  if (shared_.settings.quorum > 1u) advance_roll_call();
+}
+
+void quorum_tracker::advance_roll_call() {
   // Only responses end a roll call that has failed, because peers that can't hear us still refute
   // our suspicions. Evidence: the scenario damped-and-needed-but-cannot-send.
   const bool is_needless = detector_.suspicions() == 0 && shared_.now() < call_.deadline;
-  if (is_needless || !shared_.running() || suffice(call_.responders) || is_udp_blocked()) {
+  if (is_needless || !shared_.running()) {
     call_ = {};
   } else if (!call_.sequence && detector_.has_own_accusation()) {
     // An ordinary failure is over before the first round.
@@ -47,9 +71,11 @@ void quorum_tracker::advance() {
                  std::max<base::duration>(2 * delay, shared_.timing.tolerated_outage)};
   } else if (call_.next_round <= shared_.now()) {
     call_.next_round = shared_.now() + shared_.probe_interval();
-    if (shared_.connectivity() == connectivity::isolated) return;
-    for (const member_index id : shared_.table.others())
-      if (!call_.responders.contains(id)) shared_.send_ping(shared_.record_of(id), *call_.sequence);
+    if (suffice(call_.responders)) {  // A responder may have gained a weight.
+      call_ = {};
+      return;
+    }
+    if (shared_.now() < isolation_deadline_) ping_peers(*call_.sequence, call_.responders);
   }
 }
 

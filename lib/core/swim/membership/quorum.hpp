@@ -11,14 +11,16 @@
 #include <set>
 
 #include "swim/membership/failure_detector.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
 class quorum_tracker {
  public:
-  quorum_tracker(shared_state& shared, const failure_detector& detector) noexcept
-      : shared_(shared), detector_(detector) {}
+  quorum_tracker(shared_state& shared, const failure_detector& detector,
+                 stream_handler& streams) noexcept
+      : shared_(shared), detector_(detector), streams_(streams) {}
 
   /// Members of weight 0 don't count. Suspects do, or a brief pause would stop a cluster that is
   /// exactly at its quorum. Evidence: the scenario quorum-tolerates-outage.
@@ -40,13 +42,16 @@ class quorum_tracker {
 
   /// Whether we and these peers are enough.
   bool suffice(const auto& peers) const noexcept;
-  /// Whether a peer has recently responded only over TCP. It would miss a roll call, so the member
-  /// list must decide. Evidence: the scenario quorum-without-datagrams.
-  bool is_udp_blocked() const noexcept;
+  /// Also pings over TCP if a peer has recently responded only that way.
+  void ping_peers(std::uint64_t sequence, const std::set<member_index>& except = {});
+  void advance_roll_call();
 
   shared_state& shared_;
   const failure_detector& detector_;
+  stream_handler& streams_;
   roll_call call_;
+  /// While we are isolated: from when on that means that we lack the quorum.
+  base::time_point isolation_deadline_ = base::never;
 };
 
 }  // namespace lifering::swim
