@@ -21,8 +21,6 @@
 #include <list>
 #include <thread>
 
-#include "support/inspection/held.hpp"
-
 namespace {
 
 using namespace std::chrono_literals;
@@ -85,7 +83,8 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   const auto await_ring_of = [&](std::size_t size) {
     expect([&] {
       const auto has_it = [&](auto& client) {
-        return lifering_test::held(client.ring()).members().size() == size;
+        const auto ring = client.ring();
+        return ring.members().size() == size;
       };
       return std::ranges::all_of(clients, has_it);
     });

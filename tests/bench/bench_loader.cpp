@@ -18,6 +18,7 @@
 #include <future>
 #include <iostream>
 #include <lifering/cache.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <random>
 #include <span>
 #include <thread>

@@ -10,6 +10,7 @@
 #include "control/server/listening_socket.hpp"
 #include "support.hpp"
 #include "support/assertions/sanitized.hpp"
+#include "support/members/own_host.hpp"
 #include "support/processes/key_file.hpp"
 
 using namespace lifering_test;
