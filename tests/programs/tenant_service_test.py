@@ -265,7 +265,8 @@ class TenantService(unittest.TestCase):
         freeze(c.process, True)
         take = a.take(tenant)
         add = a.service.Add.future(AddRequest(tenant=tenant, item="in doubt"), timeout=PATIENCE)
-        wait_until(lambda: any(unread_bytes_at(c.address)), "the call has reached c")
+        # On a busy machine, a may declare c failed and close the connection before we have looked at it.
+        wait_until(lambda: add.done() or any(unread_bytes_at(c.address)), "the call has reached c")
         lists = [a.service.List.future(ListRequest(tenant=tenant), timeout=PATIENCE) for _ in range(200)]
         self.assertRaises(grpc.RpcError, a.list, "")  # This comes after the 200 on one connection.
         self.assertLess(a.threads(), threads + 50)
