@@ -65,6 +65,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # The linters check the files that were added after the first release.
       - uses: actions/cache@v4
         with:
           path: /ccache
@@ -88,6 +89,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # The upgrade test builds the first release.
       - uses: mamba-org/setup-micromamba@v2
       - run: bash tests/release.sh
       - uses: actions/upload-artifact@v4

@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Lints the code that was added after the first release.
+#
+#   bash tests/lint/new_code.sh [BUILD_DIRECTORY]
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+build=${1:-build/lint}
+
+# The database must list each source file, and the generated headers must exist.
+cmake --preset clang -B "$build" -D CMAKE_UNITY_BUILD=OFF -D LIFERING_BUILD_BENCHMARKS=ON >/dev/null
+ninja -C "$build" -t targets all | sed -n 's/^\([^/][^:]*[.]pb[.]h\): CUSTOM_COMMAND$/\1/p' | xargs ninja -C "$build" >/dev/null
+exec bash tests/lint/lint.sh 62fec6ee "$build"

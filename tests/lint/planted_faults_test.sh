@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Shows that lint.sh rejects a fault of each kind in a new file, and ignores the same fault in an older one.
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+mkdir -p "$scratch"/tree/{examples,lib,tests}
+cd "$scratch/tree"
+cp "$here/../../.clang-tidy" .
+echo "[{\"directory\": \"$PWD\", \"file\": \"lib/old.cpp\", \"command\": \"c++ -std=c++20 -c lib/old.cpp\"}]" >../compile_commands.json
+
+redundant='inline int same(int x) { return x == x; }'
+unused='import os'
+mistyped='number: int = "text"'
+unquoted=$'#!/bin/sh\nrm $1'
+echo "$redundant" | tee lib/old.cpp >lib/old.hpp
+printf '%s\n' "$unused" "$mistyped" >examples/old.py
+echo "$unquoted" >tests/old.sh
+git init --quiet && git add . && git -c user.name=test -c user.email=test commit --quiet --message=old
+
+echo '#include "old.hpp"' >lib/clean.cpp
+echo "$mistyped" >tests/untyped.py
+git mv tests/old.sh tests/moved.sh
+bash "$here/lint.sh" HEAD ..
+
+# expect FILE CONTENT FINDING
+expect() {
+  echo "$2" >"$1"
+  if bash "$here/lint.sh" HEAD .. >../output 2>&1 || ! grep -q "$1" ../output || ! grep -q "$3" ../output; then
+    cat ../output
+    echo "The lint has missed $3 in $1."
+    exit 1
+  fi
+  rm "$1"
+}
+for file in lib/new.cpp lib/new.hpp tests/new.cpp examples/new.cpp; do
+  expect "$file" "$redundant" misc-redundant-expression
+done
+expect lib/new.cpp 'int number = "text";' clang-diagnostic-error
+expect tests/new.py "$unused" F401
+expect examples/new.py "$mistyped" assignment
+expect examples/new.py $'def twice(x):\n    return 2 * x' no-untyped-def
+expect tests/new.sh "$unquoted" SC2086
+expect examples/run "$unquoted" SC2086
