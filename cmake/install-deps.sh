@@ -22,6 +22,7 @@ core=(
 build=("${core[@]}" libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev)
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
+  clang-tidy flake8 git mypy shellcheck
   chromium clang clang-format curl libbenchmark-dev libclang-rt-dev prometheus spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua wrk

@@ -121,11 +121,19 @@ groups:
     rules:
       # A cache that isn't serving loads every key from the database, but its process stays ready. This may be the only alert that fires.
       - alert: LiferingCacheNotServing
-        expr: lifering_cache_serving == 0
+        expr: lifering_cache_serving == 0 unless lifering_cache_missing_members > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The cache node on {{ $labels.instance }} is not serving because it cannot reach a majority of the cache nodes. Run 'lifering status' on that member."
+          summary: "The cache node on {{ $labels.instance }} is not serving. Run 'lifering status' on that member."
+
+      # This doesn't end by itself if the missing members' hosts are lost, and nothing replaces them.
+      - alert: LiferingCacheLacksMajority
+        expr: lifering_cache_missing_members > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cache node on {{ $labels.instance }} is not serving, and waits for {{ $value }} missing members. Run 'lifering status' on that member."
 
       - alert: LiferingCacheRequestsFailing
         expr: sum by (job, service) (increase(lifering_cache_request_failures_total[2m])) > 0

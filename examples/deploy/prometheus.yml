@@ -3,6 +3,8 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: lifering
     scrape_interval: 15s
+    # The members' read token unlocks the series that name tenants and pinned keys, for the dashboard's panel of the hottest tenants.
+    # authorization: {credentials_file: /etc/prometheus/lifering-read-token}
     kubernetes_sd_configs:
       - role: pod
     relabel_configs:

@@ -8,8 +8,8 @@
 // to serve those routes from your own HTTP server.
 //
 // Anyone with access to one member's control interface can drain any member and rotate the
-// encryption key. Use a Unix socket or set `options::control_token`. Otherwise, every user on this
-// host has full access. Behind a reverse proxy, always set the token.
+// encryption key. Behind a sidecar or a reverse proxy, always set `options::control_token`, because
+// they make remote clients look like a local user.
 #pragma once
 
 #include <chrono>
@@ -42,6 +42,10 @@ struct request {
   /// The caller's identity, such as the client's address or user name.
   /// Every POST is logged with it.
   std::string caller{};
+
+  /// Whether you have verified that the caller may see your keys. Only then does GET /metrics
+  /// include the series that name tenants and pinned keys.
+  bool is_authenticated = false;
 };
 
 /// The response that your server should send.

@@ -93,6 +93,7 @@ class blocking_service final : public echo::Echo::Service {
  private:
   grpc::Status unary(grpc::ServerContext* call, const char* method, const Request* request,
                      Response* response, grpc_retry retry) {
+    if (app_.counts != nullptr) return app_.count(call, method, request, response);
     if (auto status = app_.router.forward(call, method, request->key(), request, response, retry))
       return *status;
     const grpc::Status status = app_.execute(*call, *request, *response);
@@ -210,6 +211,7 @@ class callback_service final : public echo::Echo::CallbackService {
         done(status);
       });
     };
+    if (app_.counts != nullptr) return app_.count(call, method, request, response);
     if (app_.keys != nullptr) {
       return lifering::grpc_dispatch(
           app_.router, *app_.keys, call, method, request->key(), request, response,
@@ -498,6 +500,48 @@ TEST_CASE("the owner's error reaches the client unchanged, and is not retried") 
   CHECK(all.b.app.executed == 1);
 }
 
+/// The marker with which `sender` would forward the call.
+static std::string proven_marker(const node& sender, const std::string& method,
+                                 const std::string& key, const std::string& recipient) {
+  return marker_of(method, key, recipient) +
+         lifering::detail::forwarding_proof(sender.cluster, recipient, method, key);
+}
+
+TEST_CASE("a call with a forged marker is served by its key's owner") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking)});
+  const std::string key = all.key_of({"b"});
+  const std::string method = "/echo.Echo/Write";
+  using lifering::detail::forwarding_proof;
+  for (const std::string& proof :
+       {std::string(), std::string(24, 'A'), forwarding_proof(all.c.cluster, "b", method, key),
+        forwarding_proof(all.c.cluster, "a", method, "another key"),
+        forwarding_proof(all.c.cluster, "a", "/echo.Echo/Read", key)}) {
+    grpc::ClientContext context;
+    context.AddMetadata(lifering::grpc_forwarded_header, marker_of(method, key, "a") + proof);
+    CHECK(all.a.call("Write", key, "", std::move(context)).response.member() == "b");
+  }
+  CHECK(all.a.app.executed == 0);
+  CHECK(all.c.cluster.members().find("a")->services.empty());
+}
+
+TEST_CASE("a stream with a forged marker still ends when its key moves") {
+  three_members all;
+  Request request;
+  request.set_key(all.key_of({"b"}));
+  request.set_text("endless");
+  grpc::ClientContext context;
+  context.set_deadline(system_clock::now() + patience);
+  context.AddMetadata(lifering::grpc_forwarded_header,
+                      marker_of("/echo.Echo/Watch", request.key(), "b"));
+  const auto reader = all.b.stub->Watch(&context, request);
+  Response response;
+  REQUIRE(reader->Read(&response));
+  all.b.cluster.drain();
+  while (reader->Read(&response))
+    continue;
+  CHECK(reader->Finish().error_code() == grpc::UNAVAILABLE);
+}
+
 TEST_CASE("a marker applies only to its own call, and not to a nested call that inherits it") {
   three_members all;
   const std::string key = all.key_of({"b"});
@@ -507,9 +551,9 @@ TEST_CASE("a marker applies only to its own call, and not to a nested call that 
       context.AddMetadata(lifering::grpc_forwarded_header, marker);
     return all.a.call("Write", key, "", std::move(context));
   };
-  CHECK(write_with(marker_of("/echo.Echo/Write", key, "a")).response.member() == "a");
-  CHECK(write_with(marker_of("/echo.Echo/Read", key, "a")).response.member() == "b");
-  const std::string inherited = marker_of("/echo.Echo/Write", "another key", "a");
+  CHECK(write_with(proven_marker(all.c, "/echo.Echo/Write", key, "a")).response.member() == "a");
+  CHECK(write_with(proven_marker(all.c, "/echo.Echo/Read", key, "a")).response.member() == "b");
+  const std::string inherited = proven_marker(all.c, "/echo.Echo/Write", "another key", "a");
   CHECK(write_with(inherited, 15).response.member() == "b");
   CHECK(write_with(inherited, 16).status.error_code() == grpc::RESOURCE_EXHAUSTED);
 }
@@ -855,6 +899,12 @@ TEST_CASE("a member that lacks its quorum fails a call immediately, and says why
   CHECK(failed.status.error_code() == grpc::UNAVAILABLE);
   CHECK(failed.is_marked_not_executed);
   CHECK_THAT(failed.status.error_message(), Catch::Matchers::ContainsSubstring("quorum of 2"));
+
+  grpc::ClientContext forwarded;
+  forwarded.AddMetadata(lifering::grpc_forwarded_header,
+                        proven_marker(alone, "/echo.Echo/Write", "key", "a"));
+  CHECK(alone.call("Write", "key", "", std::move(forwarded)).is_marked_not_executed);
+  CHECK(alone.app.executed == 0);
 }
 
 TEST_CASE("a restarted member does not inherit the reconnect backoff of its previous run") {

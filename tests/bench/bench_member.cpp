@@ -68,6 +68,8 @@ struct prepared_stream final : transport_stream {
 
 class simulated_peers final : public transport {
  public:
+  transport_traits traits() const override { return {.is_local = true}; }
+
   explicit simulated_peers(std::size_t members) : peers_(1) {
     while (peers_.size() < members)
       add();

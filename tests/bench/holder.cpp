@@ -119,6 +119,7 @@ int main(int argc, char** argv) {
   options.cluster = "holders";
   options.name = argv[1];
   options.bind = argv[2];
+  options.allow = {"10.0.0.0/8"};
   options.seeds.assign(argv + 5, argv + argc);
   lifering::cluster cluster(options);
   cluster.serve();

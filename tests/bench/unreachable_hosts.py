@@ -23,7 +23,8 @@ SEED = f"{NODE}:20000"
 
 def measure(program, members, hosts, flags, agents):
     def command(name, address):
-        return [program, "--name", name, "--cluster", "bench", "--bind", address, "--seeds", SEED, "--log", "error", *flags]
+        return [program, "--name", name, "--cluster", "bench", "--bind", address, "--seeds", SEED, "--log", "error",
+                "--allow", "10.0.0.0/8", *flags]
 
     namespaces.isolate()
     namespaces.make_bridge()

@@ -31,7 +31,9 @@ struct fake_stream final : transport_stream {
 };
 
 struct fake_transport final : transport {
-  transport_traits traits() const override { return {.carries_datagrams = false}; }
+  transport_traits traits() const override {
+    return {.carries_datagrams = false, .is_local = true};
+  }
   result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> new_listener) override {
     receiver = std::move(new_listener);
     return bind;

@@ -15,7 +15,8 @@ void run(bytes_view input) {
     LIFERING_CHECK(!seed->address || !seed->is_service);
     LIFERING_CHECK(seed->host.find_first_of(":/ \n") == std::string::npos);
   }
-  if (const std::vector<std::string> texts{std::string(text)}; !base::allow_list::validate(texts)) {
+  const std::vector<std::string> texts{std::string(text)};
+  if (!base::allow_list::validate(texts) && text.find(',') == text.npos) {
     // A network contains the address that it is written with. The exception is an IPv6 network that
     // is written with an IPv4-mapped address, since it never admits IPv4.
     const auto address = endpoint::parse(text.substr(0, text.find('/')));

@@ -69,7 +69,7 @@ def await_divided_jobs(*workers):
 
 def check_start(processes):
     """Returns three running workers."""
-    Worker(processes, 1, "LIFERING_KEY_FILE=").expect_exit(2)
+    Worker(processes, 1, "LIFERING_KEY_FILE= LIFERING_BIND=0.0.0.0:7946").expect_exit(2)
 
     first = Worker(processes, 1)
     first.expect("these seeds don't respond: 127.0.0.2:7946")

@@ -144,6 +144,8 @@ def main():
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
         environment |= {**FOR_A_BUSY_MACHINE, "PATH": f"{PROGRAMS}:{os.environ['PATH']}", "LIFERING_CONTROL": "127.0.0.1:7947",
                         "CURL_HOME": cleanup.enter_context(tempfile.TemporaryDirectory())}
+        if PAGE.name == "grpc.md":  # Its members share a host, and the page doesn't use the command.
+            del environment["LIFERING_CONTROL"]
         if "build/shop" in PAGE.read_text():
             database = Postgres(cleanup)
             database.query((ROOT / "examples/services/shop/schema.sql").read_text())

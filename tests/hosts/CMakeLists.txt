@@ -48,3 +48,13 @@ foreach(test IN ITEMS flood_test hosts_test)
   target_compile_definitions(${test} PRIVATE LIFERING_FLOODER="$<TARGET_FILE:flooder>")
   add_dependencies(${test} flooder)
 endforeach()
+
+if(TARGET lifering-cache-server AND TARGET lifering-cli AND LIFERING_CONTROL)
+  foreach(class Closed Minority)
+    string(TOLOWER ${class} subject)
+    lifering_add_test(hosts.defaults.${subject}
+      COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/defaults_test.py $<TARGET_FILE_DIR:lifering-cache-server> ${class}
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endforeach()
+  add_dependencies(all_tests lifering-agent lifering-cache-server lifering-cli)
+endif()

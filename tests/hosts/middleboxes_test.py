@@ -26,7 +26,7 @@ class Member:
 
     def start(self, *options):
         words = f"--name {self.name} --cluster test --advertise {self.host.ip} --transport tcp --control {self.control} --seeds 10.9.0.1"
-        servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), *options),
+        servers.start(cleanup, self.host.inside(sys.argv[1], *words.split(), "--allow=10.0.0.0/8,127.0.0.0/8", *options),
                       stdin=subprocess.PIPE, stdout=self.output.open("w"), stderr=self.log.open("w"))
 
     def events(self, kind):

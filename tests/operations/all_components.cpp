@@ -1,7 +1,7 @@
 // Two members that use every component of lifering, and keep doing what makes each metric appear,
 // until the process is killed. The timeouts are long, because the machine may be busy.
 //
-//   all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B
+//   all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B READ_TOKEN
 #include <chrono>
 #include <iostream>
 #include <lifering/balancer.hpp>
@@ -36,10 +36,11 @@ struct instance {
   lifering::cache users;
 };
 
-lifering::options options_of(const char* name, const char* control) {
+lifering::options options_of(const char* name, const char* control, const char* read_token) {
   lifering::options options{.name = name, .cluster = "shop"};
   options.bind = "127.0.0.1:0";
   options.control = control;
+  options.control_read_token = read_token;
   options.protocol.tolerated_outage = 60s;
   return options;
 }
@@ -56,13 +57,13 @@ void serve_for_a_while(instance& at) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc != 3) {
-    std::cerr << "usage: all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B\n";
+  if (argc != 4) {
+    std::cerr << "usage: all_components CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B READ_TOKEN\n";
     return 2;
   }
   const auto leases = std::make_shared<lifering::testing::memory_lease_store>();
-  instance a(options_of("a", argv[1]), leases->connect());
-  auto options = options_of("b", argv[2]);
+  instance a(options_of("a", argv[1], argv[3]), leases->connect());
+  auto options = options_of("b", argv[2], argv[3]);
   options.seeds = {a.cluster.self().address.to_string()};
   instance b(options, leases->connect());
 

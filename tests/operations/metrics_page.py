@@ -22,6 +22,7 @@ PAGE = EXAMPLES / "guide/metrics.md"
 # A loopback address that no other test has, so the ports there are free.
 IP = "127.%d.%d.%d" % (128 + (os.getpid() >> 16), os.getpid() >> 8 & 255, os.getpid() & 255)
 SERVICE_TARGETS, CACHE_TARGET = [f"{IP}:17947", f"{IP}:17948"], f"{IP}:17949"
+READ_TOKEN = "a-token-for-prometheus"
 
 # These have no series until something has happened, which all_components brings about.
 OCCASIONAL = {"lifering_balancer_tenant_load", "lifering_ownership_waiting_for", "lifering_routing_claim", "lifering_routing_dedicated",
@@ -37,7 +38,8 @@ This page lists the Prometheus metrics that lifering exports. Each member serves
 alerting, see [Monitoring](deploying.md#monitoring).
 
 In the following tables, a metric's labels are shown in braces after its name. Counters are reset to
-0 when the process restarts.
+0 when the process restarts. Series with the label `key` or `tenant` require the
+[read token](deploying.md#protect-the-control-address).
 """
 
 # A heading, the names that belong under it, and a first paragraph. A metric goes to the last section that matches.
@@ -84,10 +86,11 @@ class Metric:
     labels: set = dataclasses.field(default_factory=set)
 
 
-def get(url):
+def get(url, token=None):
     """Returns the body, or an empty string if the request fails."""
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=30) as response:
+        request = urllib.request.Request(url, headers={"Authorization": f"Bearer {token}"} if token else {})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as response:
             return response.read().decode()
     except OSError:
         return ""
@@ -99,7 +102,7 @@ def label_names(series):
 
 def start_members(cleanup, all_components, lifering_cache):
     """Starts the programs, which serve SERVICE_TARGETS and CACHE_TARGET, and returns all metrics by their names."""
-    programs = [start(cleanup, [all_components, *SERVICE_TARGETS]),
+    programs = [start(cleanup, [all_components, *SERVICE_TARGETS, READ_TOKEN]),
                 start(cleanup, [lifering_cache, "--name=c", "--cluster=cache", f"--bind={IP}:17950", f"--peers={IP}:17951",
                                 f"--clients={IP}:17952", f"--control={CACHE_TARGET}", "--log=error"], stdout=subprocess.DEVNULL)]
     metrics = {}
@@ -107,7 +110,7 @@ def start_members(cleanup, all_components, lifering_cache):
     def scrape(target):
         assert all(program.poll() is None for program in programs), "a program has ended"
         time.sleep(0.1)
-        text = get(f"http://{target}/metrics")
+        text = get(f"http://{target}/metrics", READ_TOKEN)
         for name, meaning, kind in re.findall(r"^# HELP (\w+) (.*)\n# TYPE \w+ (\w+)$", text, re.M):
             metrics.setdefault(name, Metric(kind, meaning))
         for name, labels in re.findall(r"^(\w+)\{(.*)\}", text, re.M):

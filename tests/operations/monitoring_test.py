@@ -54,10 +54,15 @@ class Monitoring(unittest.TestCase):
         cls.addClassCleanup(cleanup.close)
         directory = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         cls.metrics = metrics_page.start_members(cleanup, *PROGRAMS)
+        # The shipped configuration shows the setting in a comment.
+        token_setting = re.search(r"# (\w+): \{(\w+): /", (EXAMPLES / "deploy/prometheus.yml").read_text())
+        (directory / "token").write_text(metrics_page.READ_TOKEN + "\n")
         (directory / "prometheus.yml").write_text(json.dumps({
             "global": {"scrape_interval": "3s", "evaluation_interval": "3s"},
             "rule_files": [str(EXAMPLES / "deploy/alerts.yml")],
-            "scrape_configs": [{"job_name": "service", "static_configs": [{"targets": SERVICE_TARGETS}]},
+            "scrape_configs": [{"job_name": "service", "static_configs": [{"targets": SERVICE_TARGETS}],
+                                token_setting[1]: {token_setting[2]: "token"}},
+                               {"job_name": "tokenless", "static_configs": [{"targets": SERVICE_TARGETS}]},
                                {"job_name": "cache", "static_configs": [{"targets": [CACHE_TARGET]}]}]}))
         start(cleanup, ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error",
                         f"--web.listen-address={PROMETHEUS}"], cwd=directory)
@@ -92,7 +97,7 @@ class Monitoring(unittest.TestCase):
     def test_dashboard_offers_each_cluster(self):
         variable = next(each for each in DASHBOARD["templating"]["list"] if each["name"] == "job")
         metric, label = re.fullmatch(r"label_values\((\w+), (\w+)\)", variable["query"]).groups()
-        wait_until(lambda: query_prometheus(f"label/{label}/values", **{"match[]": metric}) == ["cache", "service"], "both are offered")
+        wait_until(lambda: query_prometheus(f"label/{label}/values", **{"match[]": metric}) == ["cache", "service", "tokenless"], "all are offered")
 
     def test_each_dashboard_query_returns_series_with_the_labels_that_its_legend_uses(self):
         for panel in PANELS:
@@ -100,6 +105,13 @@ class Monitoring(unittest.TestCase):
                 in_legend = set(re.findall(r"{{(\w+)}}", target["legendFormat"]))
                 wait_until(lambda: any(in_legend <= line.keys() for line in graph(target, "service")), f"{target} draws a line")
                 self.assertEqual(graph(target, "another"), [], f"{target} shows other clusters too")
+
+    def test_without_the_token_only_the_panel_of_the_hottest_tenants_is_empty(self):
+        def empty_panels():
+            return [panel["title"] for panel in PANELS if not all(graph(target, "tokenless") for target in panel["targets"])]
+
+        wait_until(lambda: len(empty_panels()) <= 1, "the other panels draw lines")
+        self.assertEqual(empty_panels(), ["Hottest tenants"])
 
     def test_dashboard_shows_lifering_cache_too(self):
         for title in "Hit rate", "Gets and loads", "Memory", "Serving nodes":

@@ -15,7 +15,7 @@ same() {
   fi
 }
 
-same "the first heading of CHANGELOG.md" "$(sed -n 's/^## \([0-9.]*\).*/\1/p' "$root/CHANGELOG.md" | head -n 1)" "$version"
+same "the first release in CHANGELOG.md" "$(sed -n 's/^## \([0-9][0-9.]*\).*/\1/p' "$root/CHANGELOG.md" | head -n 1)" "$version"
 same "the port for vcpkg" "$(sed -n 's/.*"version": "\(.*\)".*/\1/p' "$root/cmake/recipes/vcpkg/vcpkg.json")" "$version"
 
 # Prints the build's version for a copy of the sources.

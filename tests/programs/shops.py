@@ -56,6 +56,7 @@ class Shops(Processes):
         words = self.hosts[name].inside(self.program) if self.hosts else [self.program]
         self.running[name] = self.start(words, stderr=self.enter_context(open(self.directory / name, "a")), env={
             "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": self.ips[name], "PGAPPNAME": name,
+            "LIFERING_ALLOW": "10.0.0.0/8,127.0.0.0/8",
             "LIFERING_SEEDS": ",".join(self.ips.values()), "DATABASE": self.database.address, **self.variables, **variables})
 
     def launch(self, *names, **variables):

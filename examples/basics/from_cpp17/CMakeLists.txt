@@ -6,7 +6,7 @@ set(CMAKE_CXX_STANDARD 17)
 find_package(lifering REQUIRED)
 
 add_library(membership STATIC membership.cpp)
-target_link_libraries(membership PRIVATE lifering::lifering)  # PRIVATE: only this target becomes C++20.
+target_link_libraries(membership PRIVATE lifering::lifering lifering::control)  # PRIVATE: only this target becomes C++20.
 
 add_executable(service service.cpp)
 target_link_libraries(service PRIVATE membership)

@@ -4,11 +4,13 @@
 #include <lifering/cluster.hpp>
 #include <utility>
 
+// Variables add to these options, such as LIFERING_KEY_FILE.
 membership::membership(std::string name, std::string bind, std::vector<std::string> seeds)
-    : cluster_(std::make_unique<lifering::cluster>(lifering::options{.name = std::move(name),
-                                                                     .cluster = "from-cpp17",
-                                                                     .bind = std::move(bind),
-                                                                     .seeds = std::move(seeds)})) {
+    : cluster_(std::make_unique<lifering::cluster>(
+          lifering::options_from_environment({.name = std::move(name),
+                                              .cluster = "from-cpp17",
+                                              .bind = std::move(bind),
+                                              .seeds = std::move(seeds)}))) {
   cluster_->start().or_throw();
 }
 

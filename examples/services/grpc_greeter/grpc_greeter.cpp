@@ -54,16 +54,17 @@ int main(int argc, char** argv) try {
   const std::vector<std::string> seeds(argv + 3, argv + argc);
   const std::string grpc_address = ip + ":50051";
 
-  lifering::cluster cluster({
+  // Variables add to these options, such as LIFERING_KEY_FILE.
+  lifering::cluster cluster(lifering::options_from_environment({
       .name = name,             // Unique, and stable across restarts.
       .cluster = "greeters",    // The same on all members.
       .bind = ip + ":7946",     // The gossip address, for UDP and TCP.
       .seeds = seeds,           // The gossip addresses of some members.
       .service = grpc_address,  // Where the other members forward calls.
-  });
+  }));
 
   lifering::grpc_router router(cluster, grpc::InsecureChannelCredentials());
-  greeter service(name, router);
+  greeter service(cluster.name(), router);
 
   grpc::EnableDefaultHealthCheckService(true);
   grpc::ServerBuilder builder;

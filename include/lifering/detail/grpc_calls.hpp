@@ -11,6 +11,7 @@
 #include <functional>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/forwarding_proof.hpp>
 #include <lifering/detail/grpc_channels.hpp>
 #include <lifering/ring/hash.hpp>
 #include <map>
@@ -31,6 +32,7 @@ inline constexpr const char* served_trailer = "lifering-served";
 /// Each hop adds a marker to the call's metadata. It identifies the call, because a handler may
 /// pass its metadata on to other calls. It also identifies the recipient, because an address may
 /// lead to another member. Without a recipient, this returns the prefix of all markers of the call.
+/// The sender appends a detail::forwarding_proof().
 inline std::string marker_of(std::string_view method, std::string_view key,
                              std::string_view recipient = {}) {
   const std::string call = std::to_string(crc32_append(crc32(method), key)) + '/';
@@ -45,6 +47,18 @@ inline std::size_t count_hops(const grpc::ServerContextBase& call, std::string_v
   const std::string marker = marker_of(method, key, recipient);
   return static_cast<std::size_t>(std::count_if(
       first, last, [&](const auto& each) { return each.second.starts_with(marker); }));
+}
+
+/// Whether a member has forwarded this call to `self`, as opposed to a client that claims so.
+inline bool has_proven_marker(const cluster& self, const grpc::ServerContextBase& call,
+                              std::string_view method, std::string_view key) {
+  const auto [first, last] = call.client_metadata().equal_range(grpc_forwarded_header);
+  const std::string prefix = marker_of(method, key, self.name());
+  return std::any_of(first, last, [&](const auto& each) {
+    const std::string_view marker(each.second.data(), each.second.size());
+    return marker.starts_with(prefix) &&
+           detail::is_forwarding_proof(self, marker.substr(prefix.size()), method, key);
+  });
 }
 
 /// Limits the markers of a call, including those that it has inherited. This ends a loop even if no
@@ -163,6 +177,9 @@ class routed_call {
 
   const call_target& target() const noexcept { return target_; }
   std::size_t hops() const noexcept { return hops_; }
+  bool is_from_member() const {
+    return has_proven_marker(target_.pool.members(), target_.incoming, target_.method, target_.key);
+  }
   grpc::ClientContext& outgoing_context() const noexcept { return *outgoing_->context; }
 
   /// How long the call may still wait for an owner.
@@ -191,8 +208,10 @@ class routed_call {
     outgoing_ = route.call;
     copy_metadata(target_.incoming.client_metadata(),
                   std::bind_front(&grpc::ClientContext::AddMetadata, &outgoing_context()));
-    outgoing_context().AddMetadata(grpc_forwarded_header,
-                                   marker_of(target_.method, target_.key, member));
+    outgoing_context().AddMetadata(
+        grpc_forwarded_header,
+        marker_of(target_.method, target_.key, member) +
+            detail::forwarding_proof(target_.pool.members(), member, target_.method, target_.key));
     send(*route.call);
   }
 
@@ -291,7 +310,7 @@ class routed_call {
   void attempt_later(const std::string& reason, std::string_view unreachable_member = {}) {
     constexpr std::chrono::milliseconds max_delay{50};
     const auto delay = std::exchange(next_delay_, std::min(2 * next_delay_, max_delay));
-    if (hops_ > 0 || time_left() <= delay || target_.incoming.IsCancelled())
+    if (is_from_member() || time_left() <= delay || target_.incoming.IsCancelled())
       return fail({grpc::UNAVAILABLE, reason}, unreachable_member);
     run_after(delay, [this] { attempt(); });
   }
@@ -354,7 +373,7 @@ class unary_call : public routed_call {
 
 /// A unary call of the synchronous API.
 template <class Request, class Response>
-class blocking_call final : public unary_call<Request, Response> {
+class blocking_call : public unary_call<Request, Response> {
  public:
   using unary_call<Request, Response>::unary_call;
 
@@ -364,12 +383,13 @@ class blocking_call final : public unary_call<Request, Response> {
     return status.get();
   }
 
- private:
-  void finish(const grpc::Status& status) override {
+ protected:
+  void finish(const grpc::Status& status) final {
     std::promise(std::move(status_))
         .set_value(status);  // This object may be gone before it returns.
   }
 
+ private:
   std::promise<grpc::Status> status_;
 };
 

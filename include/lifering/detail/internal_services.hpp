@@ -18,6 +18,9 @@ inline constexpr char lease_service_prefix[] = "lifering.leases.";  ///< The sta
 /// The entry in which an HTTP router gossips its secret. Whoever knows the secret can pose as a
 /// member, so the entry is only in the protocol's records, and never in a `member`.
 inline constexpr char router_secret_service[] = "lifering.http";
+/// The same for a gRPC router. It has another secret, because the HTTP router's is sent in
+/// plaintext.
+inline constexpr char grpc_secret_service[] = "lifering.grpc";
 
 /// Whether a component or a router has added this entry, rather than the application.
 constexpr bool is_internal_service(std::string_view name, std::string_view value) noexcept {

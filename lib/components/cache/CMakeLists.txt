@@ -5,8 +5,8 @@ lifering_layer(cache_shards
   SOURCES store/compacting_pool.cpp store/eviction_policy.cpp store/item.cpp store/item_table.cpp store/memory_store.cpp
     store/slot_stack.cpp
     wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
-    group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/group_view.cpp
-    group/lease.cpp group/route_table.cpp group/split_brain.cpp
+    group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/census.cpp
+    group/group_view.cpp group/lease.cpp group/route_table.cpp group/split_brain.cpp
     shards/forwarder.cpp shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp
   LINKS lifering::sodium)
 lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/single_flight.cpp loading/load_queue.cpp loading/record.cpp)

@@ -13,7 +13,7 @@ lifering_layer(control
   SOURCES
     changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
     peer_service.cpp pins.cpp status.cpp health_query.cpp health_response.cpp table_feed.cpp health_report.cpp views.cpp why.cpp
-    server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp
+    server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp server/socket_owner.cpp
     settings/member_flags.cpp settings/unknown_variables.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}
   LINKS lifering lifering::microhttpd lifering::protobuf lifering::sodium nlohmann_json::nlohmann_json)

@@ -11,8 +11,11 @@ namespace {
 response respond_when_confirmed(cluster& local, const request& req, const member_names& changed,
                                 json body) {
   std::string problem;
-  for (const std::string& name : changed)
-    if (problem.empty()) problem = await_confirmation(local, name, timeout_parameter(req));
+  for (const std::string& name : changed) {
+    if (!problem.empty()) break;
+    const result<> confirmed = await_confirmation(local, name, timeout_parameter(req));
+    if (confirmed.error() == errc::timed_out) problem = confirmed.message();
+  }
   if (body.contains("key")) {
     const auto owner = local.owner(body.value("key", ""));
     body["owner"] = owner ? json(owner->name) : json();

@@ -80,10 +80,10 @@ std::string ring_parameter(const context& shared, const request& req);
 /// cache have no address for clients, so for their rings `member::service` is returned.
 std::string address_for_clients(const member& server, const std::string& ring);
 
-/// Waits until all members have applied the named member's latest change to their rings. Returns an
-/// empty string on success, and otherwise the reason why that has not happened in time.
-std::string await_confirmation(cluster& local, const std::string& name,
-                               std::chrono::milliseconds timeout);
+/// Waits until all members have applied the named member's latest change to their rings. Fails with
+/// keys_lost if they have, but that member has lost data in its drain, and else with timed_out.
+result<> await_confirmation(cluster& local, const std::string& name,
+                            std::chrono::milliseconds timeout);
 
 /// Looks up the addresses of a host name, or of HOST:PORT, in the family of our own address. Throws
 /// status 503 if that takes very long.

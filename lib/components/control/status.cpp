@@ -82,12 +82,12 @@ void peer_service::handle_confirmed_query(const incoming_query& query) {
   query.respond(failure_reason(outcome).substr(0, query.max_response_size)).or_throw();
 }
 
-std::string await_confirmation(cluster& local, const std::string& name,
-                               std::chrono::milliseconds timeout) {
+result<> await_confirmation(cluster& local, const std::string& name,
+                            std::chrono::milliseconds timeout) {
   const question query{topic::confirmed, std::to_string(timeout.count()), {name}};
   const auto outcome = messenger(local).query(query, timeout + query_timeout(local, 1)).or_throw();
-  if (!outcome.unresponsive.empty()) return base::quoted(name) + " is not responding";
-  if (outcome.declined.empty()) return outcome.responses.at(name);
+  if (!outcome.unresponsive.empty())
+    return failure(errc::timed_out, base::quoted(name) + " is not responding");
   // A member without a control address declines the query. As a fallback, we wait until all members
   // have equal rings, which implies that they all have applied that member's change.
   return failure_reason(extension(local).await_agreement(timeout));
@@ -101,7 +101,7 @@ response get_confirmed(context& shared, const request& req) {
   if (!problem.empty())
     throw http_error(503,
                      "failed to confirm that all members have applied the latest update from " +
-                         base::quoted(name) + ": " + problem);
+                         base::quoted(name) + ": " + confirmed.message());
   // Report the named member's phase from our own member list. That list is up to date, since all
   // members, including us, have just confirmed the named member's latest change.
   return json_response(

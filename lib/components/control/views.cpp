@@ -252,6 +252,11 @@ response get_metrics(context& shared, const request& req) {
   const std::chrono::milliseconds max_wait(bool_parameter(req, "wait") ? 250 : 0);
   const health_report health = shared.health.latest_report(health_monitor::scope::sample, max_wait);
   std::vector<metric> all = monitor(shared.cluster).stats();
+  if (!req.is_authenticated) {
+    std::erase_if(all, [](const metric& each) {
+      return !each.label("key").empty() || !each.label("tenant").empty();
+    });
+  }
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
   };

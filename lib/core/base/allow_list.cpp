@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <lifering/detail/throw_if.hpp>
+#include <sstream>
 
 #include "base/text.hpp"
 
@@ -18,6 +19,16 @@ auto masked(const endpoint& address, unsigned prefix) noexcept {
     prefix -= kept;
   }
   return bytes;
+}
+
+std::vector<std::string> split_at_commas(const std::vector<std::string>& texts) {
+  std::vector<std::string> parts;
+  for (const std::string& text : texts) {
+    std::istringstream list(text + ',');
+    for (std::string part; std::getline(list, part, ',');)
+      parts.push_back(part);
+  }
+  return parts;
 }
 
 }  // namespace
@@ -45,9 +56,10 @@ bool allow_list::network::contains(const endpoint& address) const noexcept {
 }
 
 std::optional<problem> allow_list::validate(const std::vector<std::string>& texts) {
+  const std::vector<std::string> parts = split_at_commas(texts);
   const auto invalid =
-      std::ranges::find_if(texts, [](auto& text) { return !network::parse(text); });
-  if (invalid == texts.end()) return std::nullopt;
+      std::ranges::find_if(parts, [](auto& text) { return !network::parse(text); });
+  if (invalid == parts.end()) return std::nullopt;
   return problem{errc::invalid_address, "invalid network " + base::quoted(*invalid) +
                                             ": expected an IP address or a CIDR block with no host "
                                             "bits set, such as 10.0.0.0/8 or 2001:db8::/32"};
@@ -55,7 +67,7 @@ std::optional<problem> allow_list::validate(const std::vector<std::string>& text
 
 allow_list::allow_list(const std::vector<std::string>& texts) {
   throw_if(validate(texts));
-  for (const auto& text : texts)
+  for (const auto& text : split_at_commas(texts))
     networks_.push_back(*network::parse(text));
 }
 

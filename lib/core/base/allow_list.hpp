@@ -16,6 +16,7 @@ namespace lifering::base {
 class allow_list {
  public:
   /// Checks that each text is a network, such as `10.0.0.0/8` or `2001:db8::/32`, or one address.
+  /// A text may have several, separated by commas.
   static std::optional<problem> validate(const std::vector<std::string>& texts);
 
   /// An empty list, which allows every address.

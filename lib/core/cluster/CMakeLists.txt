@@ -8,10 +8,10 @@ lifering_layer(lifecycle
 lifering_messages(messages cluster condition)
 lifering_layer(cluster
   SOURCES
-    api/cluster.cpp api/extension.cpp api/health_check.cpp api/messenger.cpp api/monitor.cpp api/routing.cpp api/run.cpp
-    driver.cpp
+    api/cluster.cpp api/extension.cpp api/forwarding_proof.cpp api/health_check.cpp api/messenger.cpp api/monitor.cpp
+    api/routing.cpp api/run.cpp driver.cpp
     components.cpp log_queue.cpp loop_thread.cpp network_options.cpp options.cpp pending_calls.cpp signals.cpp
-    to_string.cpp validation.cpp files/peers_file.cpp
+    to_string.cpp validation.cpp files/own_file.cpp files/peers_file.cpp
     monitor/condition.cpp monitor/metrics.cpp monitor/observations.cpp monitor/routed_calls.cpp monitor/status_log.cpp
     routing/pins.cpp routing/pins_file.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp

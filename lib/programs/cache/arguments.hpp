@@ -6,6 +6,8 @@
 #include <lifering/cluster/endpoint.hpp>
 #include <optional>
 #include <span>
+#include <string>
+#include <vector>
 
 #include "common/member_flags.hpp"
 
@@ -15,7 +17,9 @@ struct arguments {
   programs::member_settings member;
   lifering::cache_node_options node{.memory = std::size_t{256} << 20, .name = "memcache"};
   lifering::endpoint clients;  ///< Where memcached clients connect.
-  unsigned threads = 1;        ///< How many threads serve the clients.
+  /// The networks of those clients. Empty only if they connect over loopback.
+  std::vector<std::string> allowed_clients;
+  unsigned threads = 1;  ///< How many threads serve the clients.
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.

@@ -14,6 +14,8 @@
 #include <string_view>
 #include <thread>
 #include <vector>
+#include "base/allow_list.hpp"
+#include "base/limited_log.hpp"
 #include "cache/driver/node_driver.hpp"
 
 #include "worker.hpp"
@@ -32,8 +34,8 @@ class server : lifering::component {
   /// The cache node's `memory` is the limit for entries. The limits for clients are derived from
   /// it: their connections may take a quarter as much, and values in transit an eighth. The number
   /// of threads is reduced if that eighth doesn't give each of them `worker::min_memory`.
-  server(const lifering::endpoint& address, unsigned threads, const lifering::cluster& cluster,
-         lifering::cache_detail::node_driver& node);
+  server(const lifering::endpoint& address, lifering::base::allow_list allowed, unsigned threads,
+         const lifering::cluster& cluster, lifering::cache_detail::node_driver& node);
   /// Stops the cache node, unless leave() has done so.
   ~server();
 
@@ -59,7 +61,11 @@ class server : lifering::component {
     std::jthread thread;
   };
 
+  enum class log_topic { stranger, count_ };
+
   void accept();
+  /// Returns the error line for a client that must be turned away, or else an empty string.
+  std::string_view reason_to_reject(const asio::ip::tcp::endpoint& client);
   std::size_t client_count() const;
   /// How many commands of these kinds all workers have completed with `result`, or with any
   /// outcome.
@@ -72,10 +78,11 @@ class server : lifering::component {
   lifering::cache_detail::node_driver& node_;
   const std::size_t memory_;  ///< The limit for the cache's entries, in bytes.
   const std::uint16_t port_;
+  const lifering::base::allow_list allowed_;
   const std::size_t max_clients_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
   std::atomic<std::uint64_t> accepted_clients_ = 0;
-  /// How many clients were rejected because of `max_clients_`.
+  /// How many clients were rejected because of `allowed_` or `max_clients_`.
   std::atomic<std::uint64_t> rejected_clients_ = 0;
   const std::size_t thread_count_;  ///< The threads that serve clients, including the cache node's.
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.
@@ -84,6 +91,8 @@ class server : lifering::component {
 
   // The remaining fields are used only on the first of `io_threads_`.
   asio::ip::tcp::acceptor acceptor_;
+  asio::ip::tcp::endpoint next_client_;  ///< The pending accept stores its client's address here.
+  lifering::base::limited_log<log_topic> log_;
   asio::steady_timer accept_timer_;  ///< Delays the next accept() after an error.
   asio::steady_timer flush_timer_;   ///< Runs a flush_all that a client has requested with a delay.
   bool flush_pending_ = false;       ///< A delayed flush_all is waiting for `flush_timer_`.

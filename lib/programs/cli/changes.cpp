@@ -14,11 +14,6 @@ json post_with_timeout(const invocation& call, const std::string& path, client::
   return call.member.post(path, query);
 }
 
-void print_warning_in(const json& response) {
-  if (const std::string warning = response.value("warning", ""); !warning.empty())
-    std::cerr << "lifering: warning: " << programs::escape(warning) << '\n';
-}
-
 /// Explains why the named member has not yet finished draining or returning to serving, or returns
 /// an empty string if it has. Other faults of the cluster are ignored, since members are often
 /// drained because of a fault.
@@ -81,6 +76,11 @@ int print_new_owner(const invocation& call, const json& response, const std::str
 }
 
 }  // namespace
+
+void print_warning_in(const json& response) {
+  if (const std::string warning = response.value("warning", ""); !warning.empty())
+    std::cerr << "lifering: warning: " << programs::escape(warning) << '\n';
+}
 
 /// `lifering drain`: moves a member's keys to the other members.
 int run_drain(const invocation& call) {

@@ -27,6 +27,11 @@ struct failure : std::runtime_error {
   json details;  ///< The member's whole response, which --json prints.
 };
 
+/// A member has drained, but has lost data, so that waiting for it is pointless.
+struct data_loss : failure {
+  explicit data_loss(const failure& cause) : failure(cause) {}
+};
+
 /// An HTTP client for one member's control address. Anything but a successful response is thrown as
 /// a failure.
 class client {
@@ -94,6 +99,9 @@ void print_table(const text_table& rows);
 /// Prints `response` if --json was given, and otherwise `explanation`. Returns the exit code 0.
 int print(const invocation& call, const json& response, const std::string& explanation);
 
+/// Prints the field "warning" of a response to stderr, if it has one.
+void print_warning_in(const json& response);
+
 /// Joins the strings of a JSON array, with the separator between them.
 std::string joined(const json& names, const char* separator = ", ");
 
@@ -107,7 +115,7 @@ json member_in(const json& status, const std::string& name);
 std::string problems_of(const json& status);
 /// Waits until all members have applied the named member's latest change to their rings, and checks
 /// that the member is then in `phase`. Returns an empty string on success, and otherwise the
-/// reason.
+/// reason. Throws data_loss.
 std::string await_confirmation(const invocation& call, const std::string& name,
                                const std::string& phase);
 

@@ -39,7 +39,7 @@ constexpr command commands[] = {
     {"status", "", 0, 0, run_status, cluster_query_timeout},
     {"why", "NAME|HOST:PORT", 1, 1, run_why, cluster_query_timeout},
     {"keys", "list|rotate [--force]", 0, 1, run_keys, cluster_query_timeout},
-    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling, cluster_query_timeout},
+    {"rolling", "[NAME...] [--force] -- COMMAND", 0, 100'000, run_rolling, cluster_query_timeout},
     {"owner", "KEY [--ring NAME]", 1, 1, run_owner},
     {"held", "[--all]", 0, 0, run_held},
     {"pins", "", 0, 0, run_pins},

@@ -36,8 +36,10 @@ class Instance:
         self.clocks.write_bytes(struct.pack("qq", wall_clock, 0))
         self.host.run("tee /proc/sys/net/ipv6/bindv6only", str(int(v6only)))
         words = f"--name c{number} --cluster test --advertise {advertise} --clients [::]:11211 --threads 1 {options}".split()
+        words += ["--allow-clients=0.0.0.0/0,::/0", f"--seeds={seed}" if seed != advertise else "--quorum=1"]
+        words += ["--allow=0.0.0.0/0,::/0"] * ("--allow" not in words)
         environment = [f"{name}={value}" for name, value in {"LD_PRELOAD": sys.argv[2], "CLOCKS": self.clocks, **environment}.items()]
-        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words, *["--seeds", seed] * (seed != advertise)),
+        self.process = servers.start(cleanup, self.host.inside("env", *environment, sys.argv[1], *words),
                                      stdout=self.log.open("w"), stderr=subprocess.STDOUT)
 
     def wait_until_ready(self):

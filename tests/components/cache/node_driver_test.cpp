@@ -275,6 +275,7 @@ TEST_CASE("a node that listens at gossip's IP address advertises the same IP add
                       .cluster = "test",
                       .bind = "127.0.0.1:0",
                       .advertise = "127.0.0.9",
+                      .allow = {"127.0.0.0/8"},
                       .level = log_level::off},
                      {.bind = bind}, entry_source::loader);
   CHECK_THAT(a.member.self().services.at("lifering.port.cache"),

@@ -496,6 +496,7 @@ def exit_codes():
                 ("--clients nonsense", 2, 'invalid value "nonsense" for --clients: expected IP:PORT or [IPV6]:PORT'),
                 (f"--clients {HOST}:0", 2, "with a port other than 0"),
                 ("--advertise-peers 0.0.0.0:1", 2, "0.0.0.0:1"),
+                ("--clients 0.0.0.0:11301", 2, "--allow-clients"),
                 ("--peer-timeout 9", 2, "peer_timeout"),
                 ("--replicas 9", 2, "from 1 to 8"),
                 ("--segment-bits 17", 2, "at most 16"),
@@ -505,12 +506,12 @@ def exit_codes():
                 (f"--clients {HOST}:11300", 75, f"{HOST}:11300"),
                 (f"--peers {HOST}:11310", 75, f"{HOST}:11310"),
                 (f"--bind {HOST}:11320", 75, f"{HOST}:11320"),
-                ("--clients 192.0.2.1:11211", 75, "192.0.2.1:11211"),
+                ("--clients 192.0.2.1:11211 --allow-clients 192.0.2.0/24", 75, "192.0.2.1:11211"),
                 (f"--seeds {HOST}:11320 --cluster other", 1, "cluster")):
             status, printed, errors = run(*options.split())
             expect((options, status, printed), (options, code, ""))
             assert re.fullmatch(f"lifering-cache: .*{re.escape(reason)}.*\n", errors), errors
-    expect(json.loads(run("--log-format", "json", "--clients", "192.0.2.1:11211")[2])["level"], "error")
+    expect(json.loads(run("--log-format", "json", "--clients=192.0.2.1:11211", "--allow-clients=192.0.2.0/24")[2])["level"], "error")
     status, printed, _ = run("--help")
     assert status == 0 and all(part in printed for part in ("Usage: lifering-cache", "--replicas R", "--seeds", "Exit codes")), printed
 
@@ -894,7 +895,7 @@ def changed_address():
     namespaces.isolate(needs_root=False)
     namespaces.make_bridge()
     with Members(count=0) as members:
-        members.start(0, "--control", f"{HOST}:11330", host="0.0.0.0")
+        members.start(0, "--control", f"{HOST}:11330", "--allow=10.0.0.0/8,127.0.0.0/8", "--quorum=1", host="0.0.0.0")
         expect(advertised(), f"{namespaces.NODE}:11310")
         namespaces.run("ip -batch -", "address flush dev hub\naddress add 10.9.0.7/24 dev hub\n")
         eventually(lambda: advertised() == "10.9.0.7:11310")
@@ -1011,7 +1012,7 @@ def metrics():
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("0.0.0.0", 0))
         port = reserved.getsockname()[1]
-        members.start(3, "--control", f"{HOST}:11333", clients=f"0.0.0.0:{port}")
+        members.start(3, "--control", f"{HOST}:11333", "--allow-clients=127.0.0.0/8", clients=f"0.0.0.0:{port}")
         assert f'"{HOST}:{port}"' in fetch("/members")
         with socket.create_connection((HOST, port), PATIENCE) as client:
             client.sendall(b"set a 0 0 1\r\nx\r\nget a b c\r\nquit\r\n")

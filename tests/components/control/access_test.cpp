@@ -1,6 +1,8 @@
 // The rules of access control, without sockets and with the time as an argument.
 #include "control/server/access.hpp"
 
+#include <unistd.h>
+
 #include <chrono>
 #include <lifering/cluster/options.hpp>
 #include <string>
@@ -20,7 +22,8 @@ const lifering::control::request make_leave{"POST", "/leave"};
 
 caller client_at(const char* ip, std::string bearer_token = "") {
   return {.address = lifering::endpoint::parse(ip, 50000).value(),
-          .bearer_token = std::move(bearer_token)};
+          .bearer_token = std::move(bearer_token),
+          .user = ::geteuid()};
 }
 
 int status_under(const lifering::options& settings, const lifering::control::request& req,
@@ -38,6 +41,32 @@ TEST_CASE("without a bearer token, remote clients can access only /ready and /me
   CHECK(status_under({}, {"POST", "/uncordon"}, client_at("192.0.2.1")) == 403);
   CHECK(status_under({}, make_leave, {.forwarded = "192.0.2.1"}) == 403);
   CHECK(status_under({}, make_leave, client_at("127.0.0.1")) == 200);
+}
+
+TEST_CASE("without a bearer token, only root and the member's user can make changes over TCP") {
+  caller other = client_at("127.0.0.1");
+  other.user = GENERATE(std::optional(::geteuid() + 1), std::optional<uid_t>());
+  CHECK(status_under({}, make_leave, other) == 403);
+  CHECK(status_under({}, read_members, other) == 200);
+  other.user = 0;
+  CHECK(status_under({}, make_leave, other) == 200);
+}
+
+TEST_CASE("a scrape is never rejected for its token, but a wrong one is slowed down") {
+  lifering::options settings;
+  const auto scrape = [&](const std::string& token) {
+    const auto decided = access_control(settings, {})
+                             .decide({"GET", "/metrics"}, client_at("192.0.2.1", token), some_time);
+    CHECK_FALSE(decided.rejection);
+    return std::pair(decided.has_token, decided.not_before > some_time);
+  };
+  CHECK(scrape("any") == std::pair(false, false));
+  settings.control_token = "for-operators";
+  settings.control_read_token = "for-readers";
+  CHECK(scrape("") == std::pair(false, false));
+  CHECK(scrape("for-operators") == std::pair(true, false));
+  CHECK(scrape("for-readers") == std::pair(true, false));
+  CHECK(scrape("a guess") == std::pair(false, true));
 }
 
 TEST_CASE(

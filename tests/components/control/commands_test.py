@@ -378,6 +378,9 @@ class Rolling(Case):
             ("timed out waiting for the drain to complete (b has left and has not rejoined)", status(A), ". Run lifering why b for details"),
             ("timed out waiting for the drain to complete (b is serving)", status(A, NEW_B), ". Run lifering why b for details"),
             ("timed out waiting for the drain to complete (later)", (503, {"error": "later"}), ". Run lifering status for details"),
+            ("timed out waiting for the drain to complete (x)",
+             status(A, DRAINED_B, problems=["x"], services=[{"name": "b", "report": "cache: run lifering uncordon on this member"}]),
+             ". The member stays drained; run lifering status for details"),
             ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), ". The member was uncordoned"),
         ]:
             self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"rolling restart stopped at b: {reason}{ending}. Remaining members: b, a")

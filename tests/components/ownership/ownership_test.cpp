@@ -98,6 +98,19 @@ TEST_CASE(
   CHECK(here.journal.lines() == lines{"a acquire", "a release"});
 }
 
+TEST_CASE("start() keeps a member out of the ring until it has its first lease") {
+  world here;
+  here.store->stop();
+  lifering::cluster member(here.network.options("a"));
+  lifering::ownership keys(member, here.store, {}, {.lease = 500ms});
+  auto started = std::async(std::launch::async, [&] { return member.start(); });
+  CHECK(started.wait_for(300ms) == std::future_status::timeout);
+  CHECK(member.ring().empty());
+  here.store->start();
+  CHECK(started.get());
+  CHECK(keys.status().serving);
+}
+
 TEST_CASE("a member below its quorum releases its shards, and takes all once it is uncordoned",
           "[long]") {
   world here;

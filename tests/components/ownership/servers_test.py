@@ -284,13 +284,22 @@ class PostgresServers(PostgresTest):
         self.await_response(self.send, "ok")
 
     def test_writes_are_durable_even_if_synchronous_commit_is_off(self):
+        self.check_synchronous_commit("off", "on")
+
+    def test_writes_wait_for_a_standby_even_if_synchronous_commit_is_local(self):
+        self.check_synchronous_commit("local", "on")
+
+    def test_writes_keep_the_stronger_synchronous_commit_remote_apply(self):
+        self.check_synchronous_commit("remote_apply", "remote_apply")
+
+    def check_synchronous_commit(self, default, expected):
         self.await_response(self.send, "ok")
-        self.server.query("""ALTER ROLE test SET synchronous_commit = off; CREATE TABLE seen (change text);
+        self.server.query(f"""ALTER ROLE test SET synchronous_commit = {default}; CREATE TABLE seen (change text);
             CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
               INSERT INTO seen VALUES (TG_OP || ' ' || current_setting('synchronous_commit')); RETURN NULL; END $$;
             CREATE TRIGGER noting AFTER INSERT OR UPDATE OR DELETE ON lifering_leases FOR EACH ROW EXECUTE FUNCTION note()""")
         self.assertEqual(self.send("hold"), "ok")
-        self.assertEqual(self.server.query("SELECT DISTINCT change FROM seen ORDER BY 1"), "DELETE on\nINSERT on\nUPDATE on")
+        self.assertEqual(self.server.query("SELECT DISTINCT change FROM seen ORDER BY 1"), f"DELETE {expected}\nINSERT {expected}\nUPDATE {expected}")
 
     def test_reports_a_commit_that_fails_after_the_statement_has_returned_its_rows(self):
         self.await_response(self.send, "ok")

@@ -2,8 +2,10 @@
 // servers_test.py has the other stores.
 #include <atomic>
 #include <filesystem>
+#include <fstream>
 #include <future>
 #include <lifering/ownership/testing.hpp>
+#include <set>
 #include <thread>
 
 #include "ownership/test_member.hpp"
@@ -259,6 +261,36 @@ TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
   unblock.set_value();
   CHECK(eventually([&] { return returned == 1 && store.use_count() == 2; }));
   CHECK(begun == 1);
+}
+
+// Later versions must open this directory, so the recording is never changed.
+TEST_CASE("a recorded directory of the file store is read, and a write keeps its format") {
+  const lifering_test::scratch_directory root;
+  const std::string group = "test-ownership-9d4fa54b";
+  const std::string session =
+      "s1a2e53f53ec-033dc6da1d1d7d7e 12885447026321073812 format=1 member=a "
+      "process=934ace544c0c900b lease_ms=4000 beat=6 age_ms=4279 shard_bits=14 weight=1000\n";
+  std::filesystem::create_directory(root / group);
+  std::ofstream(root / (group + "/current.9.2139871716254426692")) << "";
+  std::ofstream(root / (group + "/records.9.2139871716254426692")) << session << "head 7 old\n";
+
+  const auto store = lifering::file_lease_store(root.path);
+  const auto records = store->list(group, std::chrono::minutes(1)).or_throw();
+  REQUIRE(records.size() == 2);
+  CHECK(records[0].key == "s1a2e53f53ec-033dc6da1d1d7d7e");
+  CHECK(records[0].version == "12885447026321073812");
+  CHECK(session.ends_with("812 " + records[0].value + '\n'));
+
+  const std::string version =
+      store->write(group, {"head", "7", "new value"}, std::chrono::minutes(1)).or_throw().value();
+  std::set<std::string> names;
+  for (const auto& each : std::filesystem::directory_iterator(root / group))
+    names.insert(each.path().filename());
+  REQUIRE(names.size() == 2);
+  CHECK(names.begin()->starts_with("current.10."));
+  CHECK(*names.rbegin() == "records" + names.begin()->substr(7));
+  CHECK(lifering_test::content_of(root / (group + '/' + *names.rbegin())) ==
+        session + "head " + version + " new value\n");
 }
 
 }  // namespace

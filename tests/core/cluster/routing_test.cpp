@@ -341,6 +341,10 @@ TEST_CASE("an unusable pins file causes one warning, and the member still starts
   }
   SECTION("incompatible with the placement") {
     config.placement = placement_options::classic();
+    CHECK_THROWS_WITH(cluster(all.network.attach(config)).serve(),
+                      Catch::Matchers::ContainsSubstring(file));
+    CHECK(std::filesystem::file_size(file) == size);
+    return;
   }
   SECTION("in a directory that is missing") {
     config.pins_file += ".missing/pins";

@@ -249,7 +249,7 @@ TEST_CASE("while many connections are pending, a new one makes only a single con
 /// A member whose transport has only streams, with helpers that act as its peers.
 struct receiving_member : faked_member {
   explicit receiving_member(driver_options options = slow_options())
-      : faked_member(std::move(options), {.carries_datagrams = false}) {}
+      : faked_member(std::move(options), {.carries_datagrams = false, .is_local = true}) {}
 
   /// Connects from the host `source`, and claims to be the member at `claimed`.
   std::shared_ptr<fake_stream> greet(const endpoint& source, const endpoint& claimed) {

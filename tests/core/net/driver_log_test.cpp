@@ -49,14 +49,10 @@ TEST_CASE("the first log line reports whether traffic is encrypted") {
   CHECK_THAT(log.lines().at(0), Catch::Matchers::ContainsSubstring(expected));
 }
 
-TEST_CASE(
-    "listening beyond loopback without required encryption or an allow list logs one warning with "
-    "the next step") {
+TEST_CASE("listening beyond loopback with an optional key logs one warning with the next step") {
   const std::string bind = GENERATE("0.0.0.0:0", "[::]:0", "127.0.0.1:0", "[::1]:0");
   const auto [protection, next_step] =
-      GENERATE(table<std::string, std::string>({{"none", "Configure an encryption key"},
-                                                {"empty keyring", "Configure an encryption key"},
-                                                {"off", "set the mode to accept"},
+      GENERATE(table<std::string, std::string>({{"off", "set the mode to accept"},
                                                 {"accept", "set the mode to require"},
                                                 {"require", ""},
                                                 {"allow list", ""}}));
@@ -66,7 +62,8 @@ TEST_CASE(
   auto options = quick_options("logged", bind);
   options.log = base::logger(log.sink(), log_level::warning);
   const auto keys = std::make_shared<keyring>();
-  if (protection != "none") options.keys = keys;
+  options.keys = keys;
+  options.allow = {};
   if (const auto mode = parse_encryption_mode(protection)) {
     keys->add(std::string(64, 'a'));
     keys->set_mode(*mode);

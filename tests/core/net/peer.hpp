@@ -23,6 +23,7 @@ inline driver_options quick_options(const std::string& name, const std::string& 
   driver_options result;
   result.cluster = "test";
   result.bind = *endpoint::parse(bind);
+  if (!result.bind.is_loopback()) result.allow = base::allow_list({"0.0.0.0/0", "::/0"});
   result.self.name = name;
   result.seed = ++instances;
   auto& timing = result.protocol.timing;

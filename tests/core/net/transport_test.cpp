@@ -88,7 +88,7 @@ TEST_CASE("a transport may listen on a wildcard address") {
   asio::io_context context;
   const auto network = std::make_shared<fake_transport>();
   network->address = address_of("[::]:7000");
-  auto options = slow_options();
+  auto options = slow_options("[::]:0");
   options.custom_transport = network;
   peer member(context, options);
   REQUIRE_FALSE(member.driver().open());
@@ -96,10 +96,14 @@ TEST_CASE("a transport may listen on a wildcard address") {
   CHECK(member.driver().protocol().self()->address.port == 7000);
 }
 
-TEST_CASE("only a transport that authenticates peers silences the warning about a missing key") {
-  const bool authenticates = GENERATE(false, true);
-  faked_member test(slow_options(), {.authenticates_peers = authenticates});
-  CHECK(test.log.contains("without an encryption key") != authenticates);
+TEST_CASE("only a transport that authenticates peers may be opened without a key") {
+  asio::io_context context;
+  const auto network = std::make_shared<fake_transport>();
+  network->properties.authenticates_peers = GENERATE(false, true);
+  auto options = slow_options();
+  options.custom_transport = network;
+  peer member(context, options);
+  CHECK(member.driver().open().has_value() != network->properties.authenticates_peers);
 }
 
 TEST_CASE(

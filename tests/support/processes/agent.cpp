@@ -34,6 +34,13 @@ std::vector<std::string> command_line(const std::string& name, const agent::word
     result.push_back("--seeds");
     result.push_back(seed);
   }
+  if (!bind.starts_with("127.") && !bind.starts_with("[::1]")) {
+    const auto lacks = [&](const char* flag) {
+      return std::ranges::none_of(more, [&](const auto& word) { return word.starts_with(flag); });
+    };
+    if (lacks("--allow") && lacks("--key-file")) result.push_back("--allow=0.0.0.0/0,::/0");
+    if (seeds.empty() && lacks("--quorum")) result.push_back("--quorum=1");
+  }
   result.insert(result.end(), more.begin(), more.end());
   return result;
 }

@@ -99,7 +99,7 @@ class node_driver final : effects, component, network::listener {
   /// What must end. After a leave, the forwarder outlives the state machine until stop().
   enum class shutdown : std::uint8_t { none, machine, everything };
   /// The kinds of repeated warnings, each with its own rate limit.
-  enum class warning_kind : std::uint8_t { network, unresponsive, address, count_ };
+  enum class warning_kind : std::uint8_t { network, unresponsive, address, majority, count_ };
   /// The state that a caller of when_balanced() or leave() waits for.
   enum class goal : std::uint8_t { balanced, left };
   /// A pending call of when_balanced() or leave().
@@ -136,6 +136,7 @@ class node_driver final : effects, component, network::listener {
   void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void on_leave(std::chrono::milliseconds timeout) override;
+  void on_uncordon() override;
   /// Calls `input(*machine_)` under the lock, and schedules run_iteration() to send what results.
   void feed_machine(auto input);
   /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
@@ -143,6 +144,7 @@ class node_driver final : effects, component, network::listener {
   /// Clears `cluster_changed_`, and returns whether observe_cluster() should run now: because that
   /// flag was set, because the periodic work is due, or because the state machine requests it.
   bool consume_cluster_change(instant now);
+  bool wants_departures();
   /// Reads the cluster's members and this member's weight, and passes them to the state machine.
   void observe_cluster();
   /// Lets the state machine handle the queued requests and its timers, and returns its next

@@ -10,12 +10,14 @@
 namespace lifering::cache_detail {
 
 inline void add_node_metrics(const std::string& service, const cache_node_stats& state,
-                             std::vector<metric>& all) {
+                             std::size_t missing_members, std::vector<metric>& all) {
   const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
     all.push_back({name, help, {{"service", service}}, counter, static_cast<double>(value)});
   };
   add("cache_serving", false, state.serving,
       "Whether this cache node can serve requests (1) or not (0).");
+  add("cache_missing_members", false, missing_members,
+      "Number of unresponsive members that this cache node waits for because it has no majority.");
   add("cache_shards_owned", false, state.shards_owned,
       "Number of shards owned by this cache node.");
   add("cache_shards_moving", false, state.shards_moving,

@@ -27,7 +27,8 @@ std::optional<problem> cache_node_options::validate() const {
   check.range("peer_timeout", peer_timeout, 10ms, 1h);
   check.range("lease", lease, 100ms, 1min);
   if (check.result()) return check.result();
-  check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
+  if (partition_timeout != std::chrono::milliseconds::max())
+    check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
   check.range("move_bytes_per_second", move_bytes_per_second, 0, max_rate);
   check.range("max_requests", max_requests, 1, 10'000'000);
   return check.result();

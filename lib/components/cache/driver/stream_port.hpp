@@ -12,6 +12,7 @@
 
 #include "base/allow_list.hpp"
 #include "net/carrier.hpp"
+#include "net/exposure.hpp"
 
 namespace lifering::cache_detail {
 
@@ -72,6 +73,11 @@ class stream_port {
     }
     throw_if(custom ? net::open_transport(custom, bind, with, carrier_)
                     : net::open_sockets(bind, option, with, carrier_));
+    const net::exposure exposed{carrier_->local(), custom.get(), member.keyring.get(), allow_};
+    if (const auto refusal = exposed.check("read and modify cached values")) {
+      carrier_->close();
+      throw_if(refusal);
+    }
   }
 
   /// The address at which peers reach us: `advertise`, or else the port's own. If the port listens

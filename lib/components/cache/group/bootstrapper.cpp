@@ -15,10 +15,10 @@ void bootstrapper::observe(const gossip_view& gossip) {
   may_bootstrap_ = gossip.may_bootstrap;
   all_have_address_ = gossip.all_have_address;
   if (view_.current().group_id != 0) return;
-  // Wait up to `partition_timeout` to hear from each node that gossip lists. Nodes that appear more
+  // Wait up to outage_limit() to hear from each node that gossip lists. Nodes that appear more
   // than that long after our first use are left out here, so that a stream of short-lived nodes
   // can't postpone the bootstrap forever.
-  const duration allowed = context_.settings.partition_timeout;
+  const duration allowed = context_.outage_limit();
   for (const auto& [address, since] : gossip_.all()) {
     if (!used_since_ || since < *used_since_ + allowed) unheard_[address] = since + allowed;
   }
@@ -51,7 +51,7 @@ bool bootstrapper::advance() {
   if (!used_since_ || !may_bootstrap_ || now < forbidden_until_) return false;
   if (!all_have_address_ && now < *used_since_ + address_wait_time) return false;
   return view_.agreed() && unheard_.empty() &&
-         gossip_.has_only_members_since(now - context_.settings.partition_timeout, own_view) &&
+         gossip_.has_only_members_since(now - context_.outage_limit(), own_view) &&
          2 * own_view.members.size() > gossip_.all().size() + 1;
 }
 

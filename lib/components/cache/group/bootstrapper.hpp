@@ -4,7 +4,7 @@
 // only when they have heard from every node that may belong to one, or have waited a stated time:
 //   - Gossip says that no seed is left to wait for.
 //   - Every node that gossip has listed, even if it no longer does, is in our view, has a closed
-//     port, or has been unresponsive for `partition_timeout`.
+//     port, or has been unresponsive for outage_limit(). The census must permit the bootstrap too.
 //   - No node that is known to have a group has been in contact recently. That includes a node with
 //     which we can't talk because a setting differs.
 //

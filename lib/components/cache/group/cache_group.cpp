@@ -20,8 +20,8 @@ cache_group::cache_group(machine_context& context, node_record self)
 void cache_group::observe(const gossip_view& gossip, bool leaving) {
   // When this member is isolated from all peers, gossip keeps listing them, so we would wait for
   // them forever and serve nothing. That protects entries which exist nowhere else. But if a
-  // loader can fetch the entries again, we treat all peers as gone instead, so that the last
-  // surviving node keeps caching.
+  // loader can fetch the entries again, we treat all peers as failed instead, so that the last
+  // surviving node can resume caching.
   const bool drops_all_peers =
       gossip.awaits_name || (gossip.isolated && context_.source == entry_source::loader);
   const std::set<std::string> no_addresses;
@@ -33,6 +33,7 @@ void cache_group::observe(const gossip_view& gossip, bool leaving) {
     }
   }
   bootstrapper_.observe(gossip);
+  census_.observe(gossip);
   // The cluster continues without this process, so its entries would become stale.
   if (gossip.awaits_name && current().group_id != 0) must_rejoin_ = true;
 
@@ -54,6 +55,19 @@ void cache_group::update_own_record(node_record next) {
 void cache_group::port_closed(const std::string& address, instant dialed) {
   failures_.port_closed(address, dialed);
   bootstrapper_.port_closed(address);
+  census_.port_closed(address);
+}
+
+void cache_group::override_wait() {
+  failures_.override_wait();
+  if (awaits_census_) census_.reset();
+}
+
+std::vector<std::string> cache_group::missing_voters() const {
+  if (!awaits_census_ && !lacks_lease_for(context_.settings.lease)) return {};
+  const census::count voters = census_.take();
+  if (!voters.is_minority()) return {};
+  return {voters.missing.begin(), voters.missing.end()};
 }
 
 // Two groups with incompatible versions or settings can't talk, so they can't agree on which of
@@ -110,6 +124,7 @@ bool cache_group::hold_back_joiner(node_id from, const report& peer_report) {
     set_seniority(peer_report.current);
     if (peer_report.current.group_id == 0 || peer_report.lists(self())) return false;
     admission_.on_foreign_view(peer_report.current);
+    census_.on_outsider(from, peer_report.current);
     bootstrapper_.saw_group_of(from);
     if (view_.remove_predecessors(peer_report.current)) view_changed();
     return true;
@@ -117,6 +132,7 @@ bool cache_group::hold_back_joiner(node_id from, const report& peer_report) {
   if (contains(from) || peer_report.current.group_id != 0 ||
       admission_.consider_join(from, peer_report))
     return false;
+  census_.on_outsider(from, peer_report.current);
   const node_record* newcomer = peer_report.current.find(from);
   for (const tombstone& each : peer_report.tombstones) {
     const node_record* member = each.id != self() ? current().find(each.id) : nullptr;
@@ -215,6 +231,7 @@ bool cache_group::advance() {
   view_.note_lease(lease_.until());
   split_brain_.advance();
   admission_.advance();
+  census_.advance(can_serve());
   routes_.choose_relays(gossip_);
   const std::vector<tombstone> failed = failures_.failed();
   for (const tombstone& each : failed)
@@ -226,10 +243,7 @@ bool cache_group::advance() {
     view_.branch_off();
     view_changed();
   }
-  if (bootstrapper_.advance()) {
-    view_.bootstrap();
-    view_changed();
-  }
+  consider_bootstrap();
   view_.fence();
   if (view_.take_tombstone_change()) schedule_reports();
 
@@ -239,6 +253,15 @@ bool cache_group::advance() {
   if (is_first_view) lease_.request_delegation();
   lease_.count_votes();
   return true;
+}
+
+void cache_group::consider_bootstrap() {
+  const bool is_due = bootstrapper_.advance();
+  awaits_census_ = is_due && !context_.may_split() && !census_.take().missing.empty() &&
+                   !census_.has_lasting_majority();
+  if (!is_due || awaits_census_) return;
+  view_.bootstrap();
+  view_changed();
 }
 
 bool cache_group::includes_all_nodes() const {
@@ -380,7 +403,7 @@ bool cache_group::all_acknowledged() const {
 }
 
 std::set<std::string> cache_group::addresses() const {
-  std::set<std::string> all;
+  std::set<std::string> all = can_serve() ? std::set<std::string>() : census_.addresses_to_check();
   for (const auto& [address, since] : gossip_.all())
     all.insert(address);
   for (const auto& [address, until] : bootstrapper_.unheard())

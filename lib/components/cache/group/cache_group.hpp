@@ -4,7 +4,7 @@
 //
 // This class exchanges the reports by which nodes learn each other's views. It connects the modules
 // that hold the rules: `route_table`, `group_view`, `lease`, `failure_detector`, `bootstrapper`,
-// `admission` and `split_brain`.
+// `admission`, `census` and `split_brain`.
 #pragma once
 
 #include <functional>
@@ -51,6 +51,10 @@ class cache_group {
   /// The module that decides when to bootstrap a group. It matters only while we belong to none.
   bootstrapper& bootstrap() { return bootstrapper_; }
   const bootstrapper& bootstrap() const { return bootstrapper_; }
+  /// The voters that this node knows of. A node that rejoins restores those of its former self.
+  census& voters() { return census_; }
+  /// An operator ends the wait for missing_voters().
+  void override_wait();
   /// Requests a lease at the next flush(), and keeps renewing it for two lease periods.
   void need_lease() { lease_.need(); }
   /// We have dialed one of addresses(), and the node with this id has responded.
@@ -119,6 +123,8 @@ class cache_group {
   bool was_removed(node_id id) const { return view_.was_removed(id); }
   /// Whether we have needed a lease for that long without getting one.
   bool lacks_lease_for(duration time) const { return failures_.lacks_lease_for(time); }
+  /// The names of the members whose absence keeps this node from serving, if it is waiting for any.
+  std::vector<std::string> missing_voters() const;
   bool has_lease() const { return lease_.is_held(); }
   /// Whether we have a lease, or have only let it lapse because no request needed it.
   bool can_serve() const { return lease_.can_serve(); }
@@ -154,6 +160,8 @@ class cache_group {
   bool hold_back_joiner(node_id from, const report& peer_report);
   /// Handles a report from the other side of a split brain, and decides whether we must rejoin.
   void meet_other_group(node_id from, const report& peer_report);
+  /// Bootstraps a group if both the bootstrapper and the census permit it.
+  void consider_bootstrap();
   /// Gives our changed view a new version number of at least `min_round`, schedules the reports
   /// that announce it, and recounts the votes for our lease.
   void view_changed(std::uint32_t min_round = 0);
@@ -170,7 +178,8 @@ class cache_group {
   route_table routes_;
   group_view view_;
   lease lease_{context_, peers_, routes_, view_};
-  failure_detector failures_{context_, peers_, gossip_, view_, lease_};
+  census census_{context_, peers_, routes_, view_};
+  failure_detector failures_{context_, peers_, gossip_, view_, lease_, census_};
   bootstrapper bootstrapper_{context_, gossip_, routes_, view_};
   admission admission_{context_, routes_, view_};  ///< Decides when a new node may join the group.
   split_brain split_brain_{context_, peers_, routes_, view_, lease_, failures_};
@@ -179,6 +188,7 @@ class cache_group {
   std::optional<instant> unreported_change_at_;
   bool has_entries_ = false;  ///< Some node of our group has executed a write.
   bool must_rejoin_ = false;
+  bool awaits_census_ = false;  ///< Only the census keeps us from bootstrapping a group.
   /// After a lost split brain, the last round (version) of our view before the split.
   std::optional<std::uint32_t> last_common_round_;
 };

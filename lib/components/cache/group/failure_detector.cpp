@@ -33,14 +33,14 @@ std::vector<tombstone> failure_detector::failed() {
   // long enough to route around that link through another member. A peer that has never responded
   // gets even longer, since a new node has to connect to all members first.
   const duration blocked_time =
-      std::min<duration>(2 * context_.reconnect_time(), context_.settings.partition_timeout);
+      std::min<duration>(2 * context_.reconnect_time(), context_.outage_limit());
   const std::uint32_t round = view_.current().round;
   std::vector<tombstone> found;
   for (const auto& [id, peer] : peers_) {
     if (!peer.evidence.port_closed_at && !peer.awaited_since) continue;
     const bool absent = !gossip_.lists(peer.address);
     const bool has_responded = peer.vote.until != instant{};
-    duration allowed = has_responded ? blocked_time : context_.settings.partition_timeout;
+    duration allowed = has_responded ? blocked_time : context_.outage_limit();
     if (absent) allowed = context_.settings.lease;
     if (absent && peer.evidence.port_closed_at) {
       found.push_back({id, round, removal_state::ended});
@@ -66,9 +66,20 @@ bool failure_detector::probe_majority() {
   return false;
 }
 
+// Closed ports and newcomers can also come with a partition, so they get the time in which most
+// partitions heal.
+bool failure_detector::may_give_up() const {
+  if (!lacks_lease_for(context_.settings.lease)) return false;
+  const census::count voters = census_.take();
+  if (voters.lacks_only_leavers() || (is_overridden_ && voters.is_minority())) return true;
+  return lacks_lease_for(context_.outage_limit()) &&
+         (context_.may_split() || census_.has_lasting_majority());
+}
+
 node_list failure_detector::nodes_to_abandon() {
   if (lease_.is_held() || lease_.is_idle() || (view_.agreed() && view_.current().group_id == 0)) {
     leaseless_since_.reset();
+    is_overridden_ = false;
     return {};
   }
   if (!leaseless_since_) leaseless_since_ = context_.now;
@@ -76,13 +87,14 @@ node_list failure_detector::nodes_to_abandon() {
     if (gossip_.lists(peer.address)) peer.evidence.listed_at = context_.now;
   }
   if (!view_.has_quorum_sets() && !view_.agreed()) newcomer_waited_at_ = context_.now;
-  if (!lacks_lease_for(context_.settings.partition_timeout)) return {};
+  if (!may_give_up()) return {};
 
   node_list lost;
   for (const auto& [id, peer] : peers_) {
     if (!peer.awaits_pong_for(context_.settings.lease, context_.now)) continue;
     // If gossip has listed the peer recently, the outage may be ending, so keep waiting.
-    if (context_.now < peer.evidence.listed_at + context_.reconnect_time()) return {};
+    const bool may_return = context_.now < peer.evidence.listed_at + context_.reconnect_time();
+    if (may_return && !is_overridden_ && !census_.has_left(peer.address)) return {};
     lost.push_back(id);
   }
   // If we have only just joined and all peers respond to our pings, keep waiting. We then lack a

@@ -49,7 +49,7 @@ void lease::discount_stall(duration stall) {
   // After a very long pause, our lease needs the votes of all peers for a while, not only of a
   // majority. Most nodes may have been paused with us, and the few others may have begun to serve
   // on their own. We must hear from those before we serve values that may be stale.
-  if (stall >= context_.settings.partition_timeout)
+  if (stall >= context_.outage_limit())
     needs_all_votes_until_ = context_.now + context_.reconnect_time();
 }
 
@@ -65,9 +65,10 @@ void lease::give_up() {
 
 // In a large group, a node stops renewing its lease (becomes idle) while no request needs it. The
 // node becomes idle only while it holds a lease, so a node that is isolated keeps pinging. It also
-// wakes up when a peer stops responding, because removing that peer requires a lease.
+// wakes up when a peer stops responding, because removing that peer requires a lease. And it stays
+// awake until removed nodes are fenced, or it would never notice that the majority is lost.
 void lease::update_idle_state() {
-  const bool wanted = group_is_small() || context_.now < needed_until_ ||
+  const bool wanted = group_is_small() || context_.now < needed_until_ || !view_.all_fenced() ||
                       std::ranges::any_of(peers_, [&](auto& each) {
                         return each.second.awaits_pong_for(context_.settings.lease, context_.now);
                       });

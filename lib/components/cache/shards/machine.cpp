@@ -24,6 +24,7 @@ machine::machine(machine_context context, node_record self, rejoin_state carried
   router_.erasures() = std::move(carried_over.erasures);
   if (carried_over.used_since) group_.bootstrap().note_first_use(*carried_over.used_since);
   group_.bootstrap().forbid_until(carried_over.no_bootstrap_until);
+  group_.voters().restore(std::move(carried_over.voters));
 }
 
 void machine::observe(gossip_view gossip) {
@@ -122,14 +123,15 @@ void machine::advance() {
   }
 }
 
-// In a cache with a loader, drops all entries when our side of the partition starts to serve
-// without the majority (a new *branch*), because we may have missed the majority's writes.
+// Drops all entries when our side of the partition starts to serve without the majority (a new
+// *branch*), because we may have missed the majority's writes. Only a lifering-cache whose user has
+// accepted a split keeps them, as they exist nowhere else.
 //
 // Writes then pause until all our members have confirmed the view. The members clear their stores
 // at different moments, so an earlier write could survive on one replica and be erased on another.
 void machine::clear_on_new_branch() {
   if (std::exchange(branch_, group_.current().branch) != branch_ &&
-      context_.source == entry_source::loader) {
+      (context_.source == entry_source::loader || !context_.may_split())) {
     clear_store();
     replicator_.pause_writes_until_settled();
   }
@@ -185,8 +187,9 @@ rejoin_state machine::end() {
   // gossip lists none of its nodes at the moment.
   return {.erasures = std::move(erasures),
           .used_since = group_.bootstrap().used_since(),
-          .no_bootstrap_until = context_.now + context_.settings.partition_timeout,
-          .leaving = leaving_};
+          .no_bootstrap_until = context_.now + context_.outage_limit(),
+          .leaving = leaving_,
+          .voters = group_.voters().voters()};
 }
 
 std::optional<node_condition> machine::report_condition() const {
@@ -205,6 +208,12 @@ std::optional<node_condition> machine::report_condition() const {
     condition.summary += ", only " + std::to_string(placed) + " of " +
                          std::to_string(replicator_.configured_replicas()) +
                          " replicas (too few members)";
+  }
+  if (const std::vector<std::string> missing = group_.missing_voters(); !missing.empty()) {
+    condition.majority_wait =
+        "waiting for a majority, because these members don't respond: " + base::name_list(missing) +
+        " (if they aren't running, replace them, or run lifering uncordon on this member)";
+    condition.summary += ", " + condition.majority_wait;
   }
   if (!difference.empty()) condition.summary = difference;
   if (context_.source == entry_source::clients) return condition;

@@ -22,7 +22,8 @@ struct rejoin_state {
   std::optional<instant> used_since{};
   /// Until then the node must not bootstrap a new group, but wait to join the existing one.
   instant no_bootstrap_until{};
-  bool leaving = false;  ///< The node had begun to leave, and continues to do so.
+  bool leaving = false;        ///< The node had begun to leave, and continues to do so.
+  census::voter_map voters{};  ///< The members that may be running the cache without this node.
 };
 
 /// The cache node's health, for its member's readiness and status; see component_report.
@@ -39,6 +40,8 @@ struct node_condition {
   bool lacks_replicas = false;
   /// The members that don't respond, so that we load their keys locally.
   std::vector<std::string> unresponsive{};
+  /// Set while the node waits for a majority: the missing members, and the ways out.
+  std::string majority_wait{};
 };
 
 /// All the logic of one cache node, as a state machine without I/O.
@@ -81,6 +84,8 @@ class machine {
   /// Whether the caller should call observe() often. That is so until we have a group, because the
   /// decision to bootstrap one needs gossip's latest state.
   bool wants_gossip() const { return group_.current().group_id == 0; }
+  /// Whether `gossip_view::departed` can make a difference.
+  bool wants_departures() const { return !group_.can_serve(); }
   /// Whether we can serve, hold exactly the shards that the ring gives us, and know of no node that
   /// is about to join.
   bool is_balanced() const;

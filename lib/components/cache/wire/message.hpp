@@ -8,6 +8,7 @@
 #include <functional>
 #include <lifering/cache/options.hpp>
 #include <lifering/ring/claims.hpp>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -429,7 +430,7 @@ enum class entry_source : std::uint8_t {
   /// requests wait, and reports its member as not ready.
   clients,
   /// A loader can fetch the entries again. So the member stays ready even if its node can't serve,
-  /// and a node that is isolated from all others starts again empty.
+  /// and a node that gives up on the others starts again empty.
   loader
 };
 
@@ -437,6 +438,11 @@ enum class entry_source : std::uint8_t {
 struct gossip_view {
   /// The addresses of the other cache nodes whose members are present.
   std::set<std::string> addresses{};
+  /// The members' names for those addresses, if they take keys.
+  std::map<std::string, std::string> voters{};
+  /// The members that have left, or that are present without a cache node. It may be incomplete
+  /// unless machine::wants_departures().
+  std::set<std::string> departed{};
   /// Every present member has published a cache node's address.
   bool all_have_address = true;
   /// Gossip has finished trying its seed addresses, so a new cache group may be bootstrapped.
@@ -478,10 +484,15 @@ struct machine_context {
   /// it gets more time than a pong.
   duration stall_time() const { return 2 * settings.peer_timeout; }
   duration ping_interval() const { return duration(settings.lease) / 4; }
-  /// How long connections and gossip may need to recover after an outage.
-  duration reconnect_time() const {
-    return std::min<duration>(5 * settings.lease, settings.partition_timeout);
+  /// Whether time alone lets a minority start a separate cache.
+  bool may_split() const { return settings.partition_timeout != std::chrono::milliseconds::max(); }
+  /// How long we wait for an unresponsive node before we may give up on it.
+  duration outage_limit() const {
+    if (may_split()) return settings.partition_timeout;
+    return std::max<duration>(std::chrono::seconds{30}, 2 * settings.lease);
   }
+  /// How long connections and gossip may need to recover after an outage.
+  duration reconnect_time() const { return std::min<duration>(5 * settings.lease, outage_limit()); }
 };
 
 }  // namespace lifering::cache_detail

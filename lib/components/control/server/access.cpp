@@ -1,6 +1,7 @@
 #include "control/server/access.hpp"
 
 #include <sodium.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <functional>
@@ -65,24 +66,43 @@ access_control::decision access_control::decide(const request& req, const caller
         403, client.address->to_string() +
                  " is outside this member's allowed networks (options.allow, --allow)")};
   }
-  if (is_probe(req)) return {};
+  const bool uses_tokens =
+      !settings_.control_token.empty() || !settings_.control_read_token.empty();
+  if (is_probe(req)) {
+    if (!uses_tokens || client.bearer_token.empty()) return {};
+    // A wrong token is delayed as on any route, but must not end the monitoring.
+    decision scrape = authenticate(req, client, now);
+    scrape.rejection.reset();
+    return scrape;
+  }
   if (is_cross_site(req, client))
     return {error_response(403, "cross-site requests are not allowed")};
 
   // Sidecars, port forwarders and reverse proxies connect from loopback or to the Unix socket on
   // behalf of remote clients, and need not add a header. So local clients need the token too.
-  if (!settings_.control_token.empty() || !settings_.control_read_token.empty())
-    return authenticate(req, client, now);
-  const bool is_local =
-      client.forwarded.empty() && (!client.address || client.address->is_loopback());
-  if (is_local && is_safe_from_rebinding(client)) return {};
-  if (is_local) {
+  return uses_tokens ? authenticate(req, client, now) : decide_without_token(req, client);
+}
+
+access_control::decision access_control::decide_without_token(const request& req,
+                                                              const caller& client) const {
+  if (!client.forwarded.empty() || (client.address && !client.address->is_loopback())) {
+    return {error_response(
+        403,
+        "remote clients can access only /ready and /metrics unless a control token is configured")};
+  }
+  if (!is_safe_from_rebinding(client)) {
     return {error_response(403, "Host header " + base::quoted(client.host) +
                                     " is not allowed; use localhost or an IP address")};
   }
+  // The mode of a Unix socket has already decided who may connect.
+  if (is_read(req) || !client.address || client.user == ::geteuid() || client.user == 0U) return {};
   return {error_response(
-      403,
-      "remote clients can access only /ready and /metrics unless a control token is configured")};
+      403, "permission denied for " +
+               (client.user ? "user " + std::to_string(*client.user) : "an unknown user") +
+               ": without a control token, only root and this member's user (" +
+               std::to_string(::geteuid()) +
+               ") can make changes over TCP; configure a token (LIFERING_CONTROL_TOKEN_FILE), or "
+               "use a Unix socket")};
 }
 
 access_control::decision access_control::authenticate(const request& req, const caller& client,
@@ -96,9 +116,9 @@ access_control::decision access_control::authenticate(const request& req, const 
   auto& penalized_until = penalized_until_[hash % penalized_until_.size()];
   const auto not_before = now < penalized_until ? now + penalty_delay : now;
   if (matches_secret(client.bearer_token, settings_.control_token))
-    return {std::nullopt, not_before};
+    return {std::nullopt, not_before, true};
   if (matches_secret(client.bearer_token, settings_.control_read_token)) {
-    if (is_read(req)) return {std::nullopt, not_before};
+    if (is_read(req)) return {std::nullopt, not_before, true};
     return {
         error_response(403,
                        "permission denied: the token is read-only, and this request requires the "

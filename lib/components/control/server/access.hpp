@@ -1,6 +1,8 @@
 // Access control for the control address: which clients may make which requests.
 #pragma once
 
+#include <sys/types.h>
+
 #include <array>
 #include <chrono>
 #include <cstdint>
@@ -26,6 +28,8 @@ struct caller {
   std::string_view fetch_site{};  ///< The header Sec-Fetch-Site.
   /// Sent as a bearer token, or as the password of basic authentication.
   std::string bearer_token{};
+  /// The owner of the client's socket. It is looked up only for a change over loopback.
+  std::optional<uid_t> user{};
 };
 
 /// Whether the method is GET or HEAD.
@@ -62,6 +66,7 @@ class access_control {
   struct decision {
     std::optional<response> rejection{};  ///< Empty if the request is allowed.
     base::time_point not_before{};        ///< The response must be held back until this time.
+    bool has_token = false;               ///< The request has one of the member's bearer tokens.
   };
   decision decide(const request& req, const caller& client, base::time_point now);
 
@@ -71,6 +76,7 @@ class access_control {
   /// The kinds of log line that are rate-limited, each on its own.
   enum class log_line_kind { wrong_bearer_token, count_ };
 
+  decision decide_without_token(const request& req, const caller& client) const;
   decision authenticate(const request& req, const caller& client, base::time_point now);
 
   const options& settings_;

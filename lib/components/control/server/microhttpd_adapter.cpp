@@ -6,6 +6,7 @@
 
 #include "base/system/socket_address.hpp"
 #include "base/text.hpp"
+#include "control/server/socket_owner.hpp"
 
 namespace lifering::control {
 namespace {
@@ -25,9 +26,13 @@ std::string bearer_token_of(MHD_Connection* handle) {
   return owned ? owned.get() : "";
 }
 
+int socket_of(MHD_Connection* handle) {
+  return MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+}
+
 /// Names the client for the log: by its address, or on a Unix socket by its user and process.
 std::string describe_client(MHD_Connection* handle, const caller& client) {
-  const int socket = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+  const int socket = socket_of(handle);
   std::string name = client.address ? client.address->to_string() : "the Unix socket";
   ucred peer{};
   socklen_t size = sizeof peer;
@@ -52,17 +57,20 @@ request read_request(MHD_Connection* handle, const char* method, const char* pat
   return result;
 }
 
-caller read_caller(MHD_Connection* handle) {
+caller read_caller(MHD_Connection* handle, const char* method) {
   std::string_view forwarded;
   for (const char* name : {"X-Forwarded-For", "X-Real-IP", "Forwarded"})
     if (forwarded.empty()) forwarded = header_of(handle, name);
   const auto* peer = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-  return {.address = base::socket_address::to_endpoint(peer->client_addr),
+  const auto address = base::socket_address::to_endpoint(peer->client_addr);
+  const bool needs_user = address && address->is_loopback() && !is_read({method, ""});
+  return {.address = address,
           .forwarded = forwarded,
           .host = header_of(handle, "Host"),
           .origin = header_of(handle, "Origin"),
           .fetch_site = header_of(handle, "Sec-Fetch-Site"),
-          .bearer_token = bearer_token_of(handle)};
+          .bearer_token = bearer_token_of(handle),
+          .user = needs_user ? owner_of_other_end(socket_of(handle)) : std::nullopt};
 }
 
 MHD_Result send_response(MHD_Connection* handle, const response& resp, MHD_Response* content) {

@@ -15,7 +15,7 @@ request read_request(MHD_Connection* handle, const char* method, const char* pat
 
 /// Reads the client's address, and the headers that access control needs. The strings in the result
 /// point into the buffer of the connection, and are valid until the request ends.
-caller read_caller(MHD_Connection* handle);
+caller read_caller(MHD_Connection* handle, const char* method);
 
 /// Sends the status and headers of `resp` with `content` as the body, and releases `content`.
 MHD_Result send_response(MHD_Connection* handle, const response& resp, MHD_Response* content);

@@ -1,8 +1,8 @@
 // The HTTP server behind `options::control`.
 //
 // One thread runs the event loop of libmicrohttpd, and handles GET /ready and /ring/table itself.
-// All requests for /metrics share one worker thread, and every other request has a dedicated one. A
-// connection that waits for a worker, for the next event of /events or for the next table is
+// All requests for /metrics share two worker threads, and every other request has a dedicated one.
+// A connection that waits for a worker, for the next event of /events or for the next table is
 // suspended, and does not occupy the event loop. So /ready is served however many clients are
 // idle, slow or streaming, and however long the application's collectors of metrics take.
 #include <poll.h>
@@ -10,6 +10,7 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <cerrno>
 #include <functional>
@@ -193,7 +194,8 @@ class server {
   std::list<connection> connections_;
   /// The connections whose long poll of /ring/table is waiting, in the order of their requests.
   std::list<connection*> waiting_long_polls_;
-  std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is in progress, if any.
+  /// The requests for /metrics that are in progress, if any: without a bearer token, and with one.
+  std::array<std::shared_ptr<job>, 2> metrics_jobs_;
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
 };
@@ -335,7 +337,8 @@ void server::wait_for_work(bool accepting, std::chrono::milliseconds max_sleep) 
 }
 
 void server::resume_ready_connections() {
-  if (metrics_job_ && metrics_job_->is_done) metrics_job_.reset();
+  for (auto& each : metrics_jobs_)
+    if (each && each->is_done) each.reset();
   const auto now = std::chrono::steady_clock::now();
   for (auto& client : connections_) {
     const bool awaits_job =
@@ -420,7 +423,7 @@ void server::close_longest_idle() {
 }
 
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
-  const caller from = read_caller(client.handle);
+  const caller from = read_caller(client.handle, method);
   client.req = read_request(client.handle, method, path, from);
   client.last_active = std::chrono::steady_clock::now();
   const auto now = to_base_time(client.last_active);
@@ -484,9 +487,11 @@ std::shared_ptr<job> server::start_job(std::function<response()> make_response) 
 
 /// Collecting metrics runs the application's code, and may be slow. All requests that arrive
 /// meanwhile share one response, so that a flood of these requests, which need no bearer token,
-/// occupies only one thread.
+/// occupies only one thread. Those with a token get more series, and so share another response.
 MHD_Result server::await_metrics(connection& client) {
-  if (!metrics_job_) {
+  const bool has_token = client.access.has_token;
+  std::shared_ptr<job>& shared = metrics_jobs_[has_token ? 1 : 0];
+  if (!shared) {
     const auto count = static_cast<double>(access_.wrong_bearer_tokens());
     const metric wrong_bearer_tokens{
         "control_wrong_tokens",
@@ -494,13 +499,16 @@ MHD_Result server::await_metrics(connection& client) {
         {},
         true,
         count};
-    metrics_job_ = start_job([this, wrong_bearer_tokens] {
-      response resp = handler_({"GET", "/metrics", {{"wait", ""}}});
+    shared = start_job([this, wrong_bearer_tokens, has_token] {
+      response resp = handler_({.method = "GET",
+                                .path = "/metrics",
+                                .query = {{"wait", ""}},
+                                .is_authenticated = has_token});
       if (resp.status == 200) resp.body += to_prometheus({&wrong_bearer_tokens, 1});
       return resp;
     });
   }
-  client.worker_job = metrics_job_;
+  client.worker_job = shared;
   return client.wait_in(stage::awaiting_metrics);
 }
 

@@ -69,11 +69,11 @@ class postgres_store final : public lease_store {
            " AND version = " + literal(version);
   }
 
-  /// Returns whether the statement has changed a row. The change is then durable, even on a server
-  /// whose default is asynchronous commit.
+  /// Returns whether the statement has changed a row. The change is then durable on the server and
+  /// its synchronous standbys, whatever the default is. Only `remote_apply` is stronger than `on`.
   bool change(const std::string& statement, milliseconds timeout) {
     return !run("SELECT set_config('synchronous_commit', 'on', true) "
-                "WHERE current_setting('synchronous_commit') = 'off'; " +
+                "WHERE current_setting('synchronous_commit') <> 'remote_apply'; " +
                     statement + " RETURNING key, version, ''",
                 timeout)
                 .empty();

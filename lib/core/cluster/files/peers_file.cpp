@@ -3,10 +3,8 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <sstream>
-#include <system_error>
 #include <utility>
 
-#include "base/system/replace_file.hpp"
 #include "base/text.hpp"
 
 namespace lifering::cluster_detail {
@@ -15,19 +13,16 @@ namespace {
 /// The file ends with this line, so that a truncated file can be recognized.
 constexpr std::string_view last_line = "end";
 
-/// At most this many bytes of the file are read. The longest file that we write is shorter.
-constexpr std::size_t max_bytes = 8192;
-
 }  // namespace
 
 peers_file::peers_file(std::string path, std::string_view cluster, base::logger log)
-    : path_(std::move(path)),
-      first_line_("lifering peers of " + base::quoted(cluster)),
+    : file_{std::move(path), "lifering peers of"},
+      first_line_(std::string(file_.header) + ' ' + base::quoted(cluster)),
       log_(std::move(log)) {}
 
 std::vector<endpoint> peers_file::read() const {
   std::string text;
-  const auto error = base::read_file(path_, text, max_bytes);
+  const auto error = file_.read(text);
   std::istringstream lines(text);
   std::string line;
   const bool is_for_this_cluster = std::getline(lines, line) && line == first_line_;
@@ -41,26 +36,21 @@ std::vector<endpoint> peers_file::read() const {
   std::string what =
       "loaded " + std::to_string(found.size()) + " peer addresses to try in addition to the seeds";
   if (error) {
-    what = "no peers loaded: " + error.message();
+    what = "no peers loaded: " + *error;
+  } else if (text.empty()) {
+    what = "no peers loaded: the file is missing or empty";
   } else if (!is_for_this_cluster) {
     what = "not a peers file for this cluster; it will be overwritten";
   } else if (line != last_line) {
     what += "; the file is truncated";
   }
-  log_(log_level::info, "Peers file " + base::quoted_path(path_) + ": " + what + '.');
+  log_(error ? log_level::warning : log_level::info,
+       "Peers file " + base::quoted_path(file_.path) + ": " + what + '.');
   return found;
 }
 
 void peers_file::save(std::vector<endpoint> peers) {
-  if (const int error = error_.exchange(0); error != 0) {
-    written_.clear();  // Makes the next call write again.
-    if (!std::exchange(has_logged_error_, true)) {
-      log_(log_level::warning,
-           "Failed to save peer addresses to " + base::quoted_path(path_) + ": " +
-               std::generic_category().message(error) +
-               ". After a restart, this member may only be able to rejoin through its seeds.");
-    }
-  }
+  if (has_failed_.exchange(false)) written_.clear();  // Makes the next call write again.
   const bool may_write = !std::exchange(wrote_in_last_call_, false) && !is_writing_;
   if (!may_write || peers.empty() || peers == written_) return;
   std::string text = first_line_ + '\n';
@@ -70,7 +60,13 @@ void peers_file::save(std::vector<endpoint> peers) {
   written_ = std::move(peers);
   wrote_in_last_call_ = is_writing_ = true;
   asio::post(writer_.executor(), [this, text = std::move(text)] {
-    error_ = base::replace_file(path_, text).value();
+    const auto error = file_.replace(text);
+    if (error && !std::exchange(has_logged_error_, true)) {
+      log_(log_level::warning,
+           "Failed to save peer addresses to " + base::quoted_path(file_.path) + ": " + *error +
+               ". After a restart, this member may only be able to rejoin through its seeds.");
+    }
+    has_failed_ = error.has_value();
     is_writing_ = false;
   });
 }

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/log.hpp"
+#include "cluster/files/own_file.hpp"
 #include "cluster/lifecycle/present_members.hpp"
 #include "cluster/loop_thread.hpp"
 #include "swim/values/message.hpp"
@@ -38,7 +39,7 @@ class peers_file {
                                       std::span<const swim::view_entry> gone);
 
  private:
-  const std::string path_;
+  const own_file file_;
   /// The file's header line, which names the cluster.
   const std::string first_line_;
   const base::logger log_;
@@ -46,10 +47,9 @@ class peers_file {
   std::vector<endpoint> written_;
   /// Whether the previous save() began a write. If so, the next one doesn't, to spare the disk.
   bool wrote_in_last_call_ = false;
-  bool has_logged_error_ = false;  ///< A failure to write the file is logged only once.
+  bool has_logged_error_ = false;  ///< Only the first failure is logged, by the writer.
   std::atomic<bool> is_writing_{false};
-  /// The errno of a failed write, which the next save() handles, or 0.
-  std::atomic<int> error_{0};
+  std::atomic<bool> has_failed_{false};  ///< The next save() handles a failed write.
   loop_thread writer_{"lifering-peers"};
 };
 

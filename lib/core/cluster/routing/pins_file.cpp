@@ -1,16 +1,15 @@
 #include "cluster/routing/pins_file.hpp"
 
 #include <asio/post.hpp>
-#include <system_error>
+#include <lifering/detail/throw_if.hpp>
 
-#include "base/system/replace_file.hpp"
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 
 namespace lifering::cluster_detail {
 
 std::string pins_file::content_for(std::string_view encoded_claims) const {
-  return "lifering pins of " + base::quoted(options_.name) + " in " +
+  return std::string(file_.header) + ' ' + base::quoted(options_.name) + " in " +
          base::quoted(options_.cluster) + ", checksum " +
          std::to_string(swim::hash_bytes(encoded_claims)) + '\n' + std::string(encoded_claims);
 }
@@ -21,10 +20,8 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
                                  base::quoted_path(options_.pins_file) + ": " + reason + '.');
     return self;
   };
-  constexpr std::size_t max_size = 4096;  // The longest file that we write is shorter.
   std::string text;
-  const auto error = base::read_file(options_.pins_file, text, max_size);
-  if (error && error != std::errc::no_such_file_or_directory) return ignore(error.message());
+  if (const auto error = file_.read(text)) return ignore(*error);
 
   const std::string encoded = text.substr(text.find('\n') + 1);
   ring_claims saved;
@@ -34,8 +31,13 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   for (const auto& [key, generation] : saved.pins)
     record.claims.pins[key] = generation;
   if (saved.dedicated) record.claims.dedicated = true;
-  if (const auto found = check_record(options_, record, errc::too_many_claims))
-    return ignore(found->text);
+  if (const auto found = check_record(options_, record, errc::too_many_claims)) {
+    throw_if(problem{errc::invalid_option,
+                     "cannot restore the pins from " + base::quoted_path(file_.path) + ": " +
+                         found->text +
+                         ". Start with the former settings and unpin keys, or delete the file to "
+                         "discard its pins"});
+  }
   self = swim::make_record(record);
   save(*self,
        [] {});  // Write the file immediately, so that an unwritable path is logged at start-up.
@@ -50,10 +52,10 @@ void pins_file::save(const swim::record& self, std::function<void()> done) {
   kept.claims.dedicated = claims.dedicated && !options_.dedicated;
   const auto text = content_for(swim::make_record(kept)->text(swim::text_field::claims));
   // The task has copies of all it needs, because `done` may release the last owner of this object.
-  asio::post(writer_.executor(), [text, path = options_.pins_file, log = log_, done] {
-    if (const auto error = base::replace_file(path, text)) {
-      log(log_level::warning, "Failed to save pins to " + base::quoted_path(path) + ": " +
-                                  error.message() + ". Pin changes will be lost on restart.");
+  asio::post(writer_.executor(), [text, file = file_, log = log_, done] {
+    if (const auto error = file.replace(text)) {
+      log(log_level::warning, "Failed to save pins to " + base::quoted_path(file.path) + ": " +
+                                  *error + ". Pin changes will be lost on restart.");
     }
     done();
   });

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "base/log.hpp"
+#include "cluster/files/own_file.hpp"
 #include "cluster/loop_thread.hpp"
 #include "swim/values/record.hpp"
 
@@ -21,7 +22,8 @@ class pins_file {
   pins_file(const options& config, base::logger log) : options_(config), log_(std::move(log)) {}
 
   /// Adds the pins that an earlier run has saved to this member's record `self`, and returns the
-  /// result. Logs a warning if the file is unusable or can't be written.
+  /// result. Logs a warning if the file is unusable or can't be written. Throws invalid_option if
+  /// the saved pins don't fit into the record.
   swim::record_ptr restore(swim::record_ptr self);
 
   /// Writes the file, and then calls `done` on the writing thread, even after a failure. Settings
@@ -34,6 +36,7 @@ class pins_file {
   std::string content_for(std::string_view encoded_claims) const;
 
   const options& options_;
+  const own_file file_{options_.pins_file, "lifering pins of"};
   const base::logger log_;
   loop_thread writer_{"lifering-pins"};
 };

@@ -267,13 +267,13 @@ TEST_CASE("a single node bootstraps a new cache exactly when its wait for other 
     end = 5 * own.settings.lease;
   }
   SECTION("it waits for a node that gossip has listed") {
-    end = own.settings.partition_timeout;
+    end = 30s;
     own.has_group_at(0s, {.addresses = {"2"}});
   }
   CHECK(!own.has_group_at(end - 1us, gossip));
   own.node.set_time(end);
   CHECK(own.node.group().bootstrap().incompatibility().empty());
-  if (end == own.settings.partition_timeout)  // A node that appears only now is not waited for.
+  if (end == 30s)  // A node that appears only now is not waited for.
     own.node.observe({.addresses = {"3"}});
   CHECK(own.has_group_at(end, gossip));
 }

@@ -101,6 +101,7 @@ shard_simulator::shard_simulator(std::uint64_t seed, detail::node_settings given
   for (std::size_t i = 0; i < host_count; ++i) {
     hosts[i].world = this;
     hosts[i].index = i;
+    hosts[i].name = std::to_string(i);
     hosts[i].settings = settings;
     hosts[i].entries.replace_clock([this] { return register_store::clock::time_point(now); });
     if (hosts_differ) {
@@ -131,12 +132,12 @@ void shard_simulator::start(std::size_t index) {
 }
 
 void shard_simulator::new_machine(host& at, detail::rejoin_state before) {
-  const std::string name = std::to_string(at.index);
+  const std::string address = std::to_string(at.index);
   at.has_joined = false;
   at.node.emplace(
       detail::machine_context{at.settings, *at.store, at, at.counters, at.clock(), source,
                               max_small_group},
-      detail::node_record{random.below(10) * 1000 + ++last_node_number_, name, "", name},
+      detail::node_record{random.below(10) * 1000 + ++last_node_number_, at.name, "", address},
       std::move(before));
 }
 
@@ -308,8 +309,10 @@ void shard_simulator::gossip(host& from, host& to) {
   const std::string address = std::to_string(to.index);
   if (present) {
     from.gossip.addresses.insert(address);
+    if (to.weight != 0) from.gossip.voters[address] = to.name;
   } else {
     from.gossip.addresses.erase(address);
+    from.gossip.voters.erase(address);
   }
 }
 

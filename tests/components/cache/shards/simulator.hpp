@@ -64,6 +64,7 @@ class shard_simulator {
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
+    std::string name;       ///< Like its address, by default the index.
     int clock_rate = 1000;  ///< It must not change once the host has started.
     register_store entries{max_bytes};
     detail::memory_store* store = &entries;  ///< What the next node uses.

@@ -133,6 +133,7 @@ TEST_CASE("an advertised host name is resolved to its address, and start() fails
   options.name_server = names.address();
   options.advertise = "node.test";
   options.bind = "0.0.0.0:0";
+  options.allow = {"127.0.0.0/8", "198.51.100.0/24"};
   cluster named(options);
   named.serve();
   CHECK(named.self().address.to_string() ==

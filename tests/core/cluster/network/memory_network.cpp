@@ -46,6 +46,8 @@ class tapped_transport final : public lifering::transport {
   tapped_transport(std::shared_ptr<memory_network> network, const lifering::endpoint& at)
       : network_(std::move(network)), at_(at), inner_(network_->untapped_transport(at)) {}
 
+  lifering::transport_traits traits() const override { return {.is_local = true}; }
+
   lifering::result<lifering::endpoint> open(const lifering::endpoint& bind,
                                             std::shared_ptr<listener> receiver) override {
     if (auto opened = inner_->open(bind, receiver); !opened) return opened;

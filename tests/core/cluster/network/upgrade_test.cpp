@@ -172,6 +172,7 @@ class rewriting_transport final : public lifering::transport {
   rewriting_transport(std::shared_ptr<transport> inner, edit rewrite)
       : inner_(std::move(inner)), rewrite_(std::move(rewrite)) {}
 
+  lifering::transport_traits traits() const override { return {.is_local = true}; }
   lifering::result<endpoint> open(const endpoint& bind,
                                   std::shared_ptr<listener> receiver) override {
     return inner_->open(bind, std::make_shared<rewriting_listener>(std::move(receiver), rewrite_));

@@ -73,13 +73,14 @@ TEST_CASE("a peers file that is missing, truncated or invalid yields only its us
           "[peers_file]") {
   const peers_file_fixture test;
   CHECK(test.read().empty());
-  CHECK(test.log.contains("no peers loaded: No such file"));
+  CHECK(test.log.contains("the file is missing or empty"));
   test.open().save(some_peers(3));
   std::filesystem::resize_file(test.path, test.text().size() - 6);
   CHECK(test.read() == some_peers(2));  // The third address has lost a digit of its port.
   CHECK(test.log.contains("the file is truncated"));
   std::ofstream(test.path) << std::string(100000, '\xff');
   CHECK(test.read().empty());
+  std::filesystem::remove(test.path);
   test.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
   CHECK(test.read().empty());
   test.open().save(some_peers(65));
