@@ -5,8 +5,9 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
-lifering_test(control_access SOURCES access_test.cpp environment_test.cpp health_response_test.cpp
-  LAYERS base control LINKS lifering::lifering)
+lifering_test(control_access
+  SOURCES access_test.cpp environment_test.cpp health_response_test.cpp recorded_secrets_test.cpp socket_owner_test.cpp
+  LAYERS base control LINKS lifering::testing)
 lifering_test(control
   SOURCES operations_test.cpp cli_test.cpp diagnosis_test.cpp evaluate_health_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
