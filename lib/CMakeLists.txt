@@ -1,6 +1,6 @@
 # The layers of the core, from the ground up, form lifering::lifering. Each component is a library beside it.
 
-foreach(layer base ring swim wire net cluster state_map)
+foreach(layer base ring swim wire net cluster state_map handoff)
   add_subdirectory(core/${layer})
 endforeach()
 

@@ -1,6 +1,6 @@
 # The tests: one directory for each layer of lib/, and the kinds that need more than one. README.md is the map.
 
-set(LIFERING_TESTS base ring compat swim wire net cluster programs control client http testing proxies hosts balancer ownership cache adapters chaos operations sim stress model fuzz package guide
+set(LIFERING_TESTS base ring compat swim wire net cluster handoff programs control client http testing proxies hosts balancer ownership cache adapters chaos operations sim stress model fuzz package guide lint upgrade
   CACHE STRING "Directories of tests/ to build")
 set(LIFERING_COMPARE_WITH "" CACHE PATH "Another build of these sources, whose simulated runs must equal ours")
 

@@ -94,6 +94,12 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }} lost ownership of keys before it could persist them. Check its logs for the cause."
 
+      - alert: LiferingObjectsLost
+        expr: increase(lifering_handoff_objects_lost_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.instance }} lost objects of the handoff map {{ $labels.map }}. Check its logs for the cause."
+
       - alert: LiferingKeyStuck
         expr: lifering_ownership_stuck_keys > 0
         for: 2m

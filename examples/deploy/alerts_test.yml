@@ -192,7 +192,36 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingHandoffStalled"}', value: 1}]
 
-  - name: a cache node is in a minority
+  - name: an expected member stays away
+    interval: 1m
+    input_series:
+      - {series: 'lifering_connectivity{job="shop", instance="a", reason="joined"}', values: 1+0x30}
+      - {series: 'lifering_members_absent{job="shop", instance="a"}', values: 0 1+0x29}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingMembersAbsent"}', value: 1}]
+
+  - name: a handoff map loses objects
+    interval: 1m
+    input_series:
+      - {series: 'lifering_handoff_objects_lost_total{job="shop", instance="a", map="usage"}', values: 0+0x10 5+0x20}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingObjectsLost"}', value: 1}]
+
+  - name: a cache node waits for its majority
+    interval: 1m
+    input_series:
+      - {series: 'lifering_cache_serving{job="shop", instance="b", service="cache"}', values: 0+0x30}
+      - {series: 'lifering_cache_missing_members{job="shop", instance="b", service="cache"}', values: 2+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingCacheLacksMajority"}', value: 1}]
+
+  - name: a cache node does not serve for another reason
     interval: 1m
     input_series:
       - {series: 'lifering_cache_serving{job="shop", instance="a", service="cache"}', values: 1+0x30}

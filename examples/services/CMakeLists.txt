@@ -10,5 +10,6 @@ function(add_service name source)
 endfunction()
 
 add_service(user_cache user_cache.cpp lifering::cache nlohmann_json::nlohmann_json)
+add_service(rate_limiter rate_limiter.cpp)
 add_service(route_tenants route_tenants.cpp lifering::balancer)
 add_service(shop shop/shop.cpp lifering::cache lifering::balancer PostgreSQL::PostgreSQL)

@@ -21,6 +21,7 @@ namespace asio = boost::asio;
 #include <lifering/asio.hpp>
 #include <lifering/cache/asio.hpp>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/handoff_map.hpp>
 #include <lifering/testing.hpp>
 
 #include "support/assertions/catch.hpp"
@@ -221,6 +222,22 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
   CHECK_THROWS(lifering::async_call<bool>(fail, asio::bind_executor(loop, [](bool) {})));
   loop.poll();
   CHECK(loop.stopped());
+}
+
+TEST_CASE("async_lock() locks a key of a handoff_map", "[asio]") {
+  lifering::testing::network network;
+  lifering::cluster member(network.options("a"));
+  lifering::handoff_map<int> map(
+      member, {.name = "numbers"},
+      {.save = [](int) { return std::string(); }, .restore = [](std::string_view) { return 0; }});
+  CHECK(lifering::async_lock(map, "key", asio::use_future).get().error() == errc::not_owner);
+  member.start().or_throw();
+  auto held = lifering::async_lock(map, "key", asio::use_future).get().or_throw();
+  CHECK(lifering::async_lock(map, "key", 1ms, asio::use_future).get().error() == errc::timed_out);
+  auto next = lifering::async_lock(map, "key", asio::use_future);
+  held.emplace(7);
+  held.unlock();
+  CHECK(**next.get() == 7);
 }
 
 TEST_CASE("async_lock() waits until the key is free, the timeout passes or the map is destroyed",

@@ -12,6 +12,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/grpc.hpp>
+#include <lifering/handoff_map/grpc.hpp>
 #include <lifering/ownership/grpc.hpp>
 #include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
@@ -66,9 +67,20 @@ struct application {
     if (call.IsCancelled()) ++canceled;
   }
 
+  /// Responds with the number of calls that the key has had.
+  auto count(auto* call, const char* method, const Request* request, Response* response) {
+    return lifering::grpc_dispatch(router, *counts, call, method, request->key(), request, response,
+                                   [response](lifering::handoff_lock<int>& held) {
+                                     held.emplace(held.has_value() ? *held + 1 : 1);
+                                     response->set_text(std::to_string(*held));
+                                     return grpc::Status::OK;
+                                   });
+  }
+
   const std::string name;
   lifering::grpc_router& router;
-  lifering::ownership* keys = nullptr;  ///< If set, unary calls use grpc_dispatch().
+  lifering::handoff_map<int>* counts = nullptr;  ///< If set, unary calls use count().
+  lifering::ownership* keys = nullptr;           ///< If set, unary calls use grpc_dispatch().
   std::atomic<bool> hangs = false;
   std::atomic<const char*> write_method = "/echo.Echo/Write";
   std::atomic<int> executed = 0;
@@ -236,6 +248,7 @@ struct settings {
   api kind = api::callback;
   lifering::grpc_options router{};
   std::shared_ptr<lifering::lease_store> leases{};
+  bool has_handoff_map = false;
 };
 
 /// The outcome of a unary call.
@@ -254,6 +267,13 @@ struct node {
         router(cluster, grpc::InsecureChannelCredentials(), given.router),
         app{cluster.name(), router},
         port(fixed_port) {
+    if (given.has_handoff_map) {
+      app.counts = &call_counts.emplace(
+          cluster, lifering::handoff_map_options{.name = "counts"},
+          lifering::handoff_functions<int>{
+              .save = [](int count) { return std::to_string(count); },
+              .restore = [](std::string_view bytes) { return std::stoi(std::string(bytes)); }});
+    }
     cluster.serve();
     if (given.leases) {
       app.keys = &keys.emplace(cluster, given.leases, lifering::ownership_handlers{},
@@ -324,6 +344,7 @@ struct node {
 
   lifering::cluster cluster;
   std::optional<lifering::ownership> keys;
+  std::optional<lifering::handoff_map<int>> call_counts;
   lifering::grpc_router router;
   application app;
   int port;
@@ -1095,6 +1116,34 @@ TEST_CASE("run() reports readiness, and completes the running calls after the le
   CHECK(write.get().status.ok());
   CHECK(served.get() == 0);
   CHECK(all.b.call("Write", key).status.error_code() == grpc::UNAVAILABLE);
+}
+
+// State that follows its key.
+
+TEST_CASE("grpc_dispatch() executes each call once on its key's object, while the key moves") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking), .has_handoff_map = true});
+  const std::string key = all.key_of({"b", "c"});
+  const std::jthread mover([&](const std::stop_token& stop) {
+    for (bool drains = true; !stop.stop_requested(); drains = !drains) {
+      drains ? all.b.cluster.drain() : all.b.cluster.serve();
+      std::this_thread::sleep_for(100ms);
+    }
+  });
+  for (std::size_t count = 1; all.b.call_counts->stats().received < 5; ++count) {
+    const reply counted = std::array{&all.a, &all.b, &all.c}[count % 3]->call("Write", key);
+    REQUIRE(counted.status.error_message() == "");
+    REQUIRE(counted.response.text() == std::to_string(count));
+  }
+  CHECK(all.a.call("Write", "").status.error_code() == grpc::INVALID_ARGUMENT);
+}
+
+TEST_CASE("grpc_dispatch() gives up on a key that stays locked") {
+  three_members all({.router = {.routing_timeout = 300ms}, .has_handoff_map = true});
+  const std::string key = all.key_of({"a"});
+  const auto held = all.a.call_counts->lock(key).or_throw();
+  const reply failed = all.a.call("Write", key);
+  CHECK(failed.status.error_code() == grpc::UNAVAILABLE);
+  CHECK(failed.is_marked_not_executed);
 }
 
 // Exclusive ownership.

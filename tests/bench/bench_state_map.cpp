@@ -1,8 +1,9 @@
-// A hit in lifering::state_map, beside owned_since() plus a std::unordered_map under one mutex.
-// Each thread reads separate keys in random order.
+// A hit in lifering::state_map and handoff_map, beside owned_since() plus a std::unordered_map
+// under one mutex. Each thread reads separate keys in random order.
 #include <benchmark/benchmark.h>
 
 #include <algorithm>
+#include <lifering/handoff_map.hpp>
 #include <lifering/state_map.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>
@@ -43,6 +44,16 @@ void state_map(benchmark::State& state) {
   });
 }
 
+void handoff_map(benchmark::State& state) {
+  static lifering::handoff_map<long> map(
+      member(), {.name = "numbers"},
+      {.save = [](long) { return std::string(); }, .restore = [](std::string_view) { return 0L; }});
+  read_keys(state, [](const std::string& key) {
+    auto held = map.lock(key).or_throw();
+    return held.has_value() ? *held : held.emplace(1);
+  });
+}
+
 void one_mutex(benchmark::State& state) {
   static std::mutex mutex;
   static std::unordered_map<std::string, std::pair<std::uint64_t, long>> map;
@@ -56,6 +67,7 @@ void one_mutex(benchmark::State& state) {
 }
 
 BENCHMARK(state_map)->ArgName("keys")->Arg(1000)->Arg(50'000)->ThreadRange(1, 2)->UseRealTime();
+BENCHMARK(handoff_map)->ArgName("keys")->Arg(1000)->Arg(50'000)->ThreadRange(1, 2)->UseRealTime();
 BENCHMARK(one_mutex)->ArgName("keys")->Arg(1000)->Arg(50'000)->ThreadRange(1, 2)->UseRealTime();
 
 }  // namespace

@@ -14,6 +14,7 @@ GROUPS = {
     "cache_node_options": [("cache/options", "cache_node_options")],
     "cache_options": [("cache/options", "cache_options")],
     "state_map_options": [("state_map", "state_map_options")],
+    "handoff_map_options": [("handoff_map", "handoff_map_options")],
     "grpc_options": [("grpc/options", "grpc_options")],
     "http_options": [("http", "http_options")],
     "balancer_options": [("balancer", "balancer_options")],

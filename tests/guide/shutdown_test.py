@@ -45,6 +45,7 @@ class Example:
 EXAMPLES = [
     Example("greeter", "3", cluster="tutorial", name="greeter-3", port=8003),
     Example("grpc_greeter", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="greeters", port=50051),
+    Example("rate_limiter"),
     Example("route_http", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="shop"),
     Example("route_tenants"),
     Example("shop", schema="shop/schema.sql"),

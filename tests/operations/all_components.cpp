@@ -9,6 +9,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/handoff_map.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
@@ -30,6 +31,10 @@ struct instance {
         users(caches, "users", [](const std::string& id) { return "the profile of " + id; }) {}
 
   lifering::cluster cluster;
+  lifering::handoff_map<int> counts{
+      cluster,
+      {.name = "counts"},
+      {.save = [](int) { return std::string(); }, .restore = [](std::string_view) { return 0; }}};
   lifering::ownership keys;
   lifering::balancer balancer;
   lifering::cache_node caches;

@@ -15,9 +15,14 @@ member present_member(const cluster& local, const request& req) {
   return *found;
 }
 
+/// Begins the response to a query for confirmation if further waiting is pointless.
+constexpr std::string_view data_lost = "data was lost: ";
+
 /// Explains why waiting for all members to confirm a change has failed. Returns an empty string if
 /// it has succeeded.
 std::string failure_reason(const peer_confirmations& peers) {
+  if (peers.outcome.error() == errc::keys_lost && peers.lagging.empty())
+    return std::string(data_lost) + peers.outcome.message();
   if (peers.outcome || peers.lagging.empty()) return peers.outcome.message();
   return base::name_list(peers.lagging) + " did not confirm the change";
 }
@@ -90,15 +95,23 @@ result<> await_confirmation(cluster& local, const std::string& name,
     return failure(errc::timed_out, base::quoted(name) + " is not responding");
   // A member without a control address declines the query. As a fallback, we wait until all members
   // have equal rings, which implies that they all have applied that member's change.
-  return failure_reason(extension(local).await_agreement(timeout));
+  const std::string reason = outcome.declined.empty()
+                                 ? outcome.responses.at(name)
+                                 : failure_reason(extension(local).await_agreement(timeout));
+  if (reason.empty()) return {};
+  return failure(reason.starts_with(data_lost) ? errc::keys_lost : errc::timed_out, reason);
 }
 
 /// GET /confirmed: waits until all members have applied the named member's latest change.
 response get_confirmed(context& shared, const request& req) {
   accept_only(req, {"name", "timeout_ms"});
   const std::string name = present_member(shared.cluster, req).name;
-  const std::string problem = await_confirmation(shared.cluster, name, timeout_parameter(req));
-  if (!problem.empty())
+  const result<> confirmed = await_confirmation(shared.cluster, name, timeout_parameter(req));
+  if (confirmed.error() == errc::keys_lost) {
+    return error_response(409, base::quoted(name) + " has drained, but " + confirmed.message(),
+                          {{"data_lost", true}});
+  }
+  if (!confirmed)
     throw http_error(503,
                      "failed to confirm that all members have applied the latest update from " +
                          base::quoted(name) + ": " + confirmed.message());

@@ -200,6 +200,10 @@ class rolling_restart {
       try {
         latest_status_ = call_.member.get("/status");
         reason = reason_to_wait(target, is_restarted);
+      } catch (const data_loss& loss) {
+        if (!call_.switches.contains("--force"))
+          throw failure(exit_failed, loss.what() + std::string(" (--force would continue)"));
+        print_warning_in({{"warning", loss.what()}});
       } catch (const failure& error) {
         reason = error.what();  // The member that we query may itself be restarting.
       }
@@ -238,10 +242,16 @@ class rolling_restart {
   /// it serve again. Returns a text for the end of the error message, which says what became of it.
   std::string undo_drain(const json& target) const try {
     const auto name = target.value("name", "");
-    const auto current = member_in(call_.member.get("/status"), name);
+    const json status = call_.member.get("/status");
+    const auto current = member_in(status, name);
     if (current.is_null() || current.at("epoch") != target.at("epoch"))
       return ". Run " + why_command(name) + " for details";
     if (target.at("phase") != "serving") return "";
+    // Uncordoning would also make a cache without a majority split, which an operator must decide.
+    for (const json& each : status.value("services", json::array())) {
+      if (each.at("name") == name && each.value("report", "").find("uncordon") != std::string::npos)
+        return ". The member stays drained; run lifering status for details";
+    }
     call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
     return ". The member was uncordoned";
   } catch (const failure&) {

@@ -61,6 +61,7 @@ std::string await_confirmation(const invocation& call, const std::string& name,
   // The member may have restarted meanwhile, or another client may have changed its phase.
   return confirmed.at("phase") == phase ? "" : name + " is " + confirmed.value("phase", "");
 } catch (const failure& error) {
+  if (error.details.contains("data_lost")) throw data_loss(error);
   return error.what();
 }
 

@@ -1,0 +1,206 @@
+// Experimental. Keeps an object in memory for each key, and hands it to the key's next owner. It is
+// for services without a database, such as a rate limiter or a game lobby.
+//
+//     lifering::handoff_map<tenant> tenants(cluster, {.name = "tenants"},
+//                                           {.save = save, .restore = restore});
+//
+//     auto held = tenants.lock(key);  // Waits for the object.
+//     if (!held) return route_again_or_fail(held.error());  // For example errc::not_owner.
+//     tenant& found = held->has_value() ? **held : held->emplace();
+//
+// **While no member crashes, is declared failed or is cut off, and the next owner has the map, at
+// most one member can lock a key, and it finds the object as the last lock left it. Any loss is
+// reported by handoff_lock::intact_for().**
+//
+// A crash loses that member's objects. Each side of a partition serves its own copy, and the larger
+// side's copy remains when it heals. examples/guide/handoff.md has the details and the limits.
+#pragma once
+
+#include <chrono>
+#include <concepts>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <lifering/detail/handoff_table.hpp>
+#include <lifering/detail/throw_if.hpp>
+#include <lifering/error.hpp>
+#include <lifering/pending_lock.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace lifering {
+
+/// The options of a handoff_map. All but `name` and `service` may differ between members.
+struct LIFERING_API handoff_map_options {
+  /// Required. Identifies the same map on other members. 1 to 64 bytes, and unique among this
+  /// member's handoff maps.
+  std::string name{};
+
+  /// With this many keys on this member, 1 to 100 million, lock() rejects new ones. Objects that
+  /// arrive from other members are always accepted. The map allocates 32 bytes per unit of capacity
+  /// in advance. Limit the size of your keys and objects yourself.
+  std::size_t capacity = 100'000;
+
+  /// An object is removed when its key has not been locked for this long, on any member. That
+  /// doesn't count as a loss. At least 1 ms. By default, objects stay until you erase them.
+  std::chrono::milliseconds idle_time = std::chrono::milliseconds::max();
+
+  /// The maximum number of requests that wait for one key, at least 1. Further ones fail with
+  /// errc::busy.
+  std::size_t max_waiters = 1024;
+
+  /// The service ring by which you route the keys, or empty for the cluster ring.
+  std::string service{};
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const;
+};
+
+/// How an object travels between members. Both functions are required. They run on the map's
+/// thread, and must not block. An exception loses only that object, and is logged.
+template <class T>
+struct handoff_functions {
+  /// Returns at most 64 MiB, or the object is lost.
+  std::function<std::string(const T&)> save{};
+  /// During a rollout, the bytes may come from an earlier or a later version of your program.
+  std::function<T(std::string_view)> restore{};
+};
+
+/// The result of handoff_map::stats(). The counts are since construction.
+struct handoff_map_stats {
+  std::size_t entries = 0;     ///< The number of keys that have an object, a lock or a request.
+  std::uint64_t sent = 0;      ///< The objects that other members have accepted from this one.
+  std::uint64_t received = 0;  ///< The objects that have arrived from other members.
+  /// The objects that this member has had to drop. Nobody can count those of a crashed member.
+  std::uint64_t lost = 0;
+};
+
+/// Exclusive access to one key's object, which may be absent. Every change stays when the lock
+/// ends. A lock can move between threads, be held across `co_await`, and outlive its map and the
+/// cluster. One thread at a time may use it.
+///
+/// **Hold it briefly.** The key's ring segment can't move meanwhile, so after a change of its
+/// owner, all keys of that segment wait.
+///
+/// After unlock() or a move, has_value() is false, and the other accessors abort.
+template <class T>
+class [[nodiscard]] handoff_lock {
+ public:
+  /// Locks nothing.
+  handoff_lock() = default;
+
+  /// Whether the object is present.
+  bool has_value() const noexcept { return entry_ && entry_->object; }
+
+  /// Constructs the object, in place of the current one.
+  template <class... Arguments>
+  T& emplace(Arguments&&... arguments) {
+    return locked().object.emplace(std::forward<Arguments>(arguments)...);
+  }
+
+  /// Removes the object, if any. The key stays locked.
+  void erase() noexcept { locked().object.reset(); }
+
+  /// The object, which you may use until the lock ends. Throws std::bad_optional_access if it is
+  /// absent.
+  T& value() const { return locked().object.value(); }
+  /// The same as value().
+  T& operator*() const { return value(); }
+  /// Accesses a member of value().
+  T* operator->() const { return std::addressof(value()); }
+
+  /// The object, or its absence, reflects every lock of this key within this time, on any member.
+  /// It restarts when the cluster starts, and whenever an object of the key's ring segment may have
+  /// been lost. It can't show the other side of a partition that hasn't healed.
+  std::chrono::milliseconds intact_for() const noexcept {
+    return locked().parent->intact_for(locked());
+  }
+
+  /// Ends the lock, as the destructor does.
+  void unlock() noexcept { entry_.reset(); }
+
+ private:
+  using table = handoff_detail::table<T>;
+  using entry = typename table::entry;
+  friend table;
+
+  struct unlocker {
+    void operator()(entry* held) const noexcept { table::unlock(*held); }
+  };
+
+  explicit handoff_lock(entry& held) noexcept : entry_(&held) {}
+
+  entry& locked() const noexcept {
+    if (!entry_)
+      state_detail::abort_with("lifering: a handoff_lock was used after unlock() or a move\n");
+    return *entry_;
+  }
+
+  std::unique_ptr<entry, unlocker> entry_;
+};
+
+/// A map from keys to objects of any type whose move doesn't throw. It is thread-safe, and the
+/// cluster must outlive it. Keys may come from untrusted clients.
+///
+/// cluster::leave(), and await_agreement() after a drain, wait until the objects have moved. They
+/// fail with errc::keys_lost, and state the number, if some were lost.
+template <class T>
+class handoff_map {
+ public:
+  /// Construct the map before the member serves, and keep it until the member has left. Doesn't
+  /// start the member.
+  ///
+  /// Throws errc::invalid_option, name_in_use or too_many_rings, and invalid_placement unless the
+  /// placement is `slots` with the default hash function and at most 18 segment bits.
+  handoff_map(cluster& member, const handoff_map_options& options, handoff_functions<T> functions) {
+    if (!functions.save || !functions.restore)
+      throw_if(problem{errc::invalid_option, "a handoff_map requires both save and restore"});
+    table_ = std::make_shared<handoff_detail::table<T>>(
+        member, options, std::move(functions), handoff_detail::count_segments(member, options));
+    driver_ = handoff_detail::start_driver(member, options, table_);
+  }
+
+  /// Drops the remaining objects, and fails the waiting requests with errc::stopped. Doesn't wait
+  /// for locks, which stay usable. No further call may begin.
+  ~handoff_map() {
+    driver_->close();
+    table_->close();
+  }
+
+  handoff_map(const handoff_map&) = delete;
+  handoff_map& operator=(const handoff_map&) = delete;
+
+  /// Locks a key, after the earlier requests for that key, and after its object has arrived. The
+  /// lock is not recursive. Takes constant time, and allocates nothing if the object is here and
+  /// unlocked.
+  ///
+  /// Errors: not_owner, after which you route the request again; map_full if the key is new;
+  /// timed_out; busy if `max_waiters` is reached; empty_key; stopped.
+  result<handoff_lock<T>> lock(std::string_view key,
+                               std::chrono::milliseconds timeout = default_timeout) {
+    return table_->lock_and_wait(key, timeout);
+  }
+
+  /// The callback form, which has no timeout. <lifering/asio.hpp> has async_lock(), which does.
+  ///
+  /// `done` may be move-only, and is called exactly once: inside this call, on the map's thread, or
+  /// on the thread that unlocks the key, cancels the request or destroys the map. It must not
+  /// block, and an exception from it terminates the process.
+  template <std::invocable<result<handoff_lock<T>>> Callback>
+  pending_lock lock(std::string_view key, Callback done) {
+    return table_->lock_and_call(key, std::move(done));
+  }
+
+  /// The same figures are in the member's metrics. Takes constant time.
+  handoff_map_stats stats() const { return driver_->stats(); }
+
+ private:
+  std::shared_ptr<handoff_detail::table<T>> table_;
+  std::shared_ptr<handoff_detail::driver> driver_;
+};
+
+}  // namespace lifering

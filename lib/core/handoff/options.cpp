@@ -1,0 +1,29 @@
+#include <lifering/detail/extension.hpp>
+#include <lifering/handoff_map.hpp>
+
+#include "base/option_checks.hpp"
+
+namespace lifering {
+
+std::optional<problem> handoff_map_options::validate() const {
+  base::option_checks check;
+  check.require(!name.empty(), errc::invalid_option, [] {
+    return "handoff_map_options::name is required, and must be the same on all members";
+  });
+  check.length("handoff map's name", name, 64, errc::invalid_option);
+  check.range("handoff_map_options::capacity", capacity, 1, 100'000'000);
+  check.range("handoff_map_options::idle_time", idle_time, std::chrono::milliseconds(1),
+              std::chrono::milliseconds::max());
+  check.range("handoff_map_options::max_waiters", max_waiters, 1, SIZE_MAX);
+  return check.result();
+}
+
+std::size_t handoff_detail::count_segments(const cluster& member,
+                                           const handoff_map_options& options) {
+  constexpr unsigned max_bits = 18;
+  throw_if(options.validate());
+  static_cast<void>(member.ring(options.service));  // Throws too_many_rings.
+  return std::size_t{1} << extension(member).shard_bits("a handoff map", max_bits);
+}
+
+}  // namespace lifering

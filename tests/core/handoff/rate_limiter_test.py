@@ -1,0 +1,156 @@
+"""The example rate_limiter on hosts of its own, with the default options and with requests running.
+
+    rate_limiter_test.py PROGRAM CASE
+"""
+import collections
+import contextlib
+import http.client
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support/hosts"))
+import namespaces
+from servers import PATIENCE, eventually, freeze, start
+
+LIMIT = 1_000_000
+TENANTS = [f"tenant-{number}" for number in range(200)]
+
+
+def request(ip, port, method, path, tenant=""):
+    with contextlib.closing(http.client.HTTPConnection(ip, port, timeout=PATIENCE)) as connection:
+        try:
+            connection.request(method, path, b"" if method == "POST" else None, {"X-Tenant": tenant})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+        except OSError as error:
+            return 0, str(error)
+
+
+class Member:
+    def __init__(self, number):
+        self.name, self.host = f"m{number}", namespaces.Host(number, f"10.9.0.{number}")
+        self.log = pathlib.Path(f"/run/log{number}")
+
+    def start(self, program=sys.argv[1]):
+        with self.log.open("a") as log:
+            self.process = start(cleanup, self.host.inside(program), stderr=log, env={
+                "PATH": "/usr/bin:/bin", "LIMIT": str(LIMIT), "WINDOW": str(10 ** 9), "INSTANCE_IP": self.host.ip,
+                "LIFERING_NAME": self.name, "LIFERING_CLUSTER": "limits", "LIFERING_SEEDS": "10.9.0.1,10.9.0.2",
+                "LIFERING_ALLOW": "10.9.0.0/24", "LIFERING_CONTROL": f"/run/{self.name}.sock"})
+        return self
+
+    def wait_until_ready(self):
+        eventually(lambda: request(self.host.ip, 7947, "GET", "/ready")[0] == 200, self.log.read_text)
+
+    def wait_for_ring(self, size):
+        eventually(lambda: f"\nlifering_ring_nodes {size}\n" in request(self.host.ip, 7947, "GET", "/metrics")[1], self.log.read_text)
+
+    def take(self, tenant):
+        """Returns the tenant's count, or None after an error."""
+        status, text = request(self.host.ip, 8080, "POST", "/take", tenant)
+        return LIMIT - int(text.split()[0]) if status == 200 else None
+
+
+def start_cluster(size):
+    members = [Member(number).start() for number in range(1, size + 1)]
+    for each in members:
+        each.wait_until_ready()
+        each.wait_for_ring(size)
+    return members
+
+
+def rolling_restart():
+    """No request fails and no count is lost, although the network loses packets."""
+    members = start_cluster(3)
+    counts, wrong, is_done, entry, in_use = collections.Counter(), [], threading.Event(), [members[0]], threading.Lock()
+
+    def keep_taking():
+        while not is_done.wait(0.005):
+            tenant = TENANTS[counts.total() % len(TENANTS)]
+            counts[tenant] += 1
+            with in_use:
+                if (found := entry[0].take(tenant)) != counts[tenant]:
+                    wrong.append((tenant, found, counts[tenant]))
+
+    for each in members:
+        cleanup.enter_context(each.host.firewall("th dport 7946 numgen random mod 100 < 3 drop", hooks=["input"]))
+    client = threading.Thread(target=keep_taking, daemon=True)
+    client.start()
+    eventually(lambda: len(counts) == len(TENANTS))
+    for index, each in enumerate(members):
+        with in_use:
+            entry[0] = members[index - 1]
+        each.process.terminate()
+        assert each.process.wait(PATIENCE) == 0, each.log.read_text()
+        each.start().wait_until_ready()
+    is_done.set()
+    client.join()
+    assert not wrong, wrong[:5]
+    assert all(members[0].take(tenant) == counts[tenant] + 1 for tenant in TENANTS)
+
+
+def pause():
+    """A member that was paused never serves its old counts, even for the requests that have waited at its port."""
+    members = start_cluster(3)
+    for tenant in TENANTS * 3:
+        members[0].take(tenant)
+    freeze(members[2].process, True)
+    for each in members[:2]:
+        each.wait_for_ring(2)
+    counts = {tenant: members[0].take(tenant) for tenant in TENANTS}
+    restarted = [tenant for tenant in TENANTS if counts[tenant] == 1][:20]
+    assert restarted and set(counts.values()) == {1, 4}, counts
+    found = {}
+    clients = [threading.Thread(target=lambda of=tenant: found.update({of: members[2].take(of)})) for tenant in restarted]
+    for each in clients:
+        each.start()
+    time.sleep(0.5)
+    freeze(members[2].process, False)
+    for each in clients:
+        each.join()
+    assert set(found.values()) == {2}, found
+
+
+def blocked_tcp():
+    """If the objects can't reach their new owner, it serves their keys within 25 s, and the old one logs the loss."""
+    members = start_cluster(2)
+    for tenant in TENANTS:
+        members[0].take(tenant)
+    newcomer = Member(3)
+    cleanup.enter_context(newcomer.host.firewall(f"ip saddr {members[0].host.ip} tcp dport 7946 drop", hooks=["input"]))
+    newcomer.start().wait_until_ready()
+    began = time.monotonic()
+    counts = [eventually(lambda of=tenant: members[1].take(of)) for tenant in TENANTS]
+    assert time.monotonic() - began < 25
+    assert f"lost {counts.count(1)} objects for \"m3\"" in members[0].log.read_text(), members[0].log.read_text()
+
+
+def lossy_drain():
+    """The next owner lacks the map. The commands that wait for the drain report the loss, and not a timeout."""
+    programs = pathlib.Path(sys.argv[1]).parent
+
+    def lifering(*words):
+        done = subprocess.run([programs / "lifering", "--at", "/run/m2.sock", *words], capture_output=True, text=True, check=False)
+        return done.returncode, done.stderr
+
+    limiter = Member(1).start()
+    Member(2).start(programs / "lifering-agent")
+    limiter.wait_for_ring(2)
+    for words, message in [(["drain", "m1", "--wait"], "has drained, but data was lost"),
+                           (["rolling", "m1", "--", "false"], "--force would continue"),
+                           (["rolling", "m1", "--force", "--", "false"], "false exited with status 1")]:
+        assert lifering("uncordon", "m1", "--wait")[0] == 0
+        owned = [tenant for tenant in TENANTS if "m1" in subprocess.check_output(
+            [programs / "lifering", "--at", "/run/m1.sock", "owner", tenant], text=True)]
+        assert all(limiter.take(tenant) == 1 for tenant in owned)
+        code, text = lifering(*words)
+        assert code == 1 and message in text and f"lost {len(owned)} objects" in text, (code, text)
+
+
+namespaces.isolate("nft")
+namespaces.make_bridge()
+with contextlib.ExitStack() as cleanup:
+    globals()[sys.argv[2]]()
