@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "{{ $value }} member(s) of {{ $labels.job }} failed and have not been replaced. Run 'lifering members --all', then 'lifering why NAME'."
 
+      # Only for applications that call monitor::expect(). It also covers a member that has left, or has never started.
+      - alert: LiferingMembersAbsent
+        expr: max by (job) (lifering_members_absent and ignoring (reason) lifering_connectivity{reason="joined"} == 1) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} expected member(s) of {{ $labels.job }} are absent. Run 'lifering status' for their names."
+
       # Also detects groups of members that never joined each other. A partition fires LiferingMembersMissing instead.
       - alert: LiferingViewsDiffer
         expr: |

@@ -13,3 +13,8 @@ add_service(user_cache user_cache.cpp lifering::cache nlohmann_json::nlohmann_js
 add_service(rate_limiter rate_limiter.cpp)
 add_service(route_tenants route_tenants.cpp lifering::balancer)
 add_service(shop shop/shop.cpp lifering::cache lifering::balancer PostgreSQL::PostgreSQL)
+
+find_package(SQLite3)
+if(SQLite3_FOUND)
+  add_service(replicated_store replicated_store/replicated_store.cpp SQLite::SQLite3)
+endif()

@@ -54,8 +54,9 @@ response get_status(context& shared, const request& req) {
                {"balancer", results->balancers},
                {"advice", health.advice},
                {"services", json::array()}});
-  for (const char* cause : {"failed", "flap_damped", "unresponsive", "differing", "rebalancing",
-                            "degraded", "exhausted", "blocked", "unhealthy", "stalled", "split"})
+  for (const char* cause :
+       {"failed", "absent", "flap_damped", "unresponsive", "differing", "rebalancing", "degraded",
+        "exhausted", "blocked", "unhealthy", "stalled", "split"})
     body[cause] = health.members_with(cause);
   body["unheard"] = health.unheard;
   for (const auto& [name, condition] : results->conditions) {

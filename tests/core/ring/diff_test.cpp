@@ -230,3 +230,30 @@ TEST_CASE("a call whose result points into a temporary ring doesn't compile", "[
   for (const bool each : results)
     CHECK(each);
 }
+
+TEST_CASE("diff_replicas() has exactly the keys whose set of replicas changes", "[ring][diff]") {
+  const auto names_of = [](const hash_ring& ring, const std::string& key) {
+    std::vector<std::string> names = ring.owners(key, 3);
+    std::ranges::sort(names);
+    return names;
+  };
+  const std::size_t old_size = GENERATE(0U, 2U, 9U, 12U);
+  for (const placement_options& placement : all_placements()) {
+    std::vector<ring_node> nodes = address_nodes(12);
+    for (std::size_t i = 0; i < nodes.size(); ++i)
+      nodes[i].zone = "abc"[i % 3];
+    const hash_ring after = ring_of(placement, nodes);
+    nodes.resize(old_size);
+    const hash_ring before = ring_of(placement, nodes);
+    const auto ranges = diff_replicas(before.view(), after.view(), 3);
+    for (const std::string& key : some_keys(3000)) {
+      const std::uint32_t hash = after.view().token(key);
+      const auto range = std::ranges::lower_bound(ranges, hash, {}, &lifering::replica_range::to);
+      const bool is_listed = range != ranges.end() && range->from <= hash;
+      REQUIRE(is_listed == (names_of(before, key) != names_of(after, key)));
+      if (!is_listed) continue;
+      REQUIRE(range->old_replicas == names_of(before, key));
+      REQUIRE(range->new_replicas == names_of(after, key));
+    }
+  }
+}

@@ -27,6 +27,7 @@ struct measurements {
   std::uint64_t failed = 0;
   /// Failed members that owned keys, and that no new member has replaced.
   std::uint64_t unreplaced = 0;
+  std::uint64_t absent = 0;  ///< See monitor::absent().
   std::uint64_t left = 0;
   /// A hash of our member list. Members with equal lists have equal hashes.
   std::uint64_t view_digest = 0;

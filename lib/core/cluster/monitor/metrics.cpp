@@ -49,6 +49,9 @@ void add_gauges(const measurements& now, metric_table& out) {
             "Number of failed members that have not been replaced by a new member. Only members "
             "that owned keys are counted.",
             now.unreplaced);
+  out.gauge("members_absent",
+            "Number of members that the application expects, but that are not present.",
+            now.absent);
   out.gauge("members_left",
             "Number of members that left the cluster and are retained as tombstones.", now.left);
   out.gauge("view_digest",

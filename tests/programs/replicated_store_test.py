@@ -1,0 +1,205 @@
+"""The example replicated_store under traffic: no read misses an acknowledged write.
+
+    replicated_store_test.py DIRECTORY_OF_THE_PROGRAMS CASE
+"""
+import collections
+import contextlib
+import http.client
+import itertools
+import json
+import pathlib
+import random
+import re
+import secrets
+import signal
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
+import namespaces
+from servers import PATIENCE, eventually, freeze, start
+
+PROGRAMS = pathlib.Path(sys.argv[1]).resolve()
+SIX = ["a-0", "a-1", "b-0", "b-1", "c-0", "c-1"]
+
+
+class Store:
+    def __init__(self, roster, program="replicated_store"):
+        self.program, self.roster, self.next_roster, self.processes, self.ready = program, roster, [], {}, []
+        self.ips = {f"{zone}-{n}": f"127.0.{ord(zone)}.{n + 1}" for zone in "abc" for n in range(3)}
+        self.acknowledged, self.missed, self.key = {}, [], secrets.token_hex(32)
+        self.start(*roster)
+
+    def call(self, name, port, method, path, body=None):
+        with contextlib.closing(http.client.HTTPConnection(self.ips[name], port, timeout=20)) as connection:
+            try:
+                connection.request(method, path, body)
+                response = connection.getresponse()
+                return response.status, response.read().decode()
+            except (OSError, http.client.HTTPException):
+                return None, ""
+
+    def log(self, name):
+        return pathlib.Path(f"/run/{name}.log").read_text()
+
+    def spawn(self, name, **variables):
+        key_file = pathlib.Path(f"/run/{name}.key")
+        key_file.write_text(self.key)
+        key_file.chmod(0o600)
+        with open(f"/run/{name}.log", "a") as log:
+            return start(cleanup, [PROGRAMS / self.program], stderr=log, env={
+                "LIFERING_NAME": name, "LIFERING_CLUSTER": "store", "INSTANCE_IP": self.ips[name], "DATA": f"/run/{name}.db",
+                "LIFERING_SEEDS": "127.0.97.1,127.0.98.1,127.0.99.1", "LIFERING_KEY_FILE": key_file,
+                "ROSTER": " ".join(self.roster), "NEXT_ROSTER": ",".join(self.next_roster), **variables})
+
+    def start(self, *names):
+        self.processes.update({name: self.spawn(name) for name in names})
+        for name in names:
+            eventually(lambda: self.call(name, 7947, "GET", "/ready")[0] == 200, lambda: self.log(name))
+        self.ready = [*self.ready, *names]
+
+    def stop(self, *names, how=signal.SIGTERM):
+        self.ready = [name for name in self.ready if name not in names]
+        for name in names:
+            self.processes[name].send_signal(how)
+        for name in names:
+            assert self.processes.pop(name).wait(PATIENCE) == (0 if how == signal.SIGTERM else -how), self.log(name)
+
+    def restart_each(self, names):
+        for name in names:
+            self.stop(name)
+            self.start(name)
+
+    def sync_all(self):
+        for name in self.processes:
+            eventually(lambda: self.call(name, 8081, "POST", "/sync", "")[0] == 204)
+
+    def write(self, key, number):
+        is_acknowledged = self.call(random.choice(self.ready), 8080, "PUT", f"/kv/{key}", str(number))[0] == 204
+        if is_acknowledged:
+            self.acknowledged[key] = number
+        return is_acknowledged
+
+    def read(self, key):
+        expected = self.acknowledged[key]
+        status, text = self.call(random.choice(self.ready), 8080, "GET", f"/kv/{key}")
+        if status == 404 or status == 200 and int(text) < expected:
+            self.missed.append(key)
+        return status in (200, 404)
+
+    def serves(self):
+        """Waits until twenty writes in a row have succeeded."""
+        eventually(lambda: all(self.write(secrets.token_hex(4), 1) for _ in range(20)))
+
+    @contextlib.contextmanager
+    def traffic(self):
+        def run():
+            for number in itertools.takewhile(lambda _: not is_done.wait(0.01), itertools.count(1)):
+                self.write(f"key{random.randrange(300)}", number)
+                self.read(random.choice(list(self.acknowledged)))
+
+        self.serves()
+        is_done, client = threading.Event(), threading.Thread(target=run, daemon=True)
+        client.start()
+        yield
+        is_done.set()
+        client.join()
+        for key in self.acknowledged:
+            eventually(lambda: self.read(key))
+        assert not self.missed, self.missed
+
+    def acknowledges_with_one_zone(self):
+        self.stop(*(name for name in self.roster if name[0] != "a"))
+        return any([self.write(f"lonely{number}", 1) for number in range(50)])
+
+    def lifering(self, *words):
+        ended = subprocess.run([PROGRAMS / "lifering", "--at", "127.0.97.1:7947", *words], capture_output=True, text=True)
+        return ended.returncode, ended.stdout + ended.stderr
+
+
+def faults():
+    store = Store(SIX)
+    with store.traffic():
+        store.restart_each(["a-0", "b-1"])
+
+        for name in "c-0", "c-1":
+            freeze(store.processes[name], True)
+        store.ready = SIX[:4]
+        store.serves()
+        store.stop("c-0", "c-1", how=signal.SIGKILL)
+        store.ips["c-0"], store.ips["c-1"] = store.ips["c-1"], store.ips["c-0"]
+        store.start("c-0", "c-1")
+
+        store.stop("a-0", how=signal.SIGKILL)
+        for path in pathlib.Path("/run").glob("a-0.db*"):
+            path.unlink()
+        store.start("a-0")
+        store.stop("b-0", "b-1", how=signal.SIGKILL)
+        store.serves()
+        store.start("b-0", "b-1")
+    assert not store.acknowledges_with_one_zone()
+    store.stop("a-0", "a-1", how=signal.SIGKILL)
+    with Store(SIX).traffic():
+        assert all(store.call("a-0", 8080, "GET", f"/kv/{key}")[0] == 200 for key in store.acknowledged)
+
+
+def control():
+    assert Store(SIX, "store_on_live_ring").acknowledges_with_one_zone()
+
+
+def roster_change():
+    """Each step is first tried too early."""
+    before, after = ["a-0", "b-0", "c-0"], ["a-0", "a-1", "b-0", "c-1"]
+    store = Store(before)
+
+    def refuses_to_start(name, reason, **variables):
+        assert store.spawn(name, **variables).wait(PATIENCE) == 2 and reason in store.log(name).splitlines()[-1], store.log(name)
+
+    with store.traffic():
+        newcomer = store.spawn("a-1", ROSTER=" ".join(after))
+        eventually(lambda: "another roster" in store.log("a-1"), lambda: store.log("a-1"))
+        newcomer.terminate()
+        newcomer.wait()
+
+        store.next_roster = after
+        store.start("a-1", "c-1")
+        status, text = store.call("a-1", 8081, "POST", "/sync", "")
+        assert status == 503 and "finish that step first" in text, text
+        store.restart_each(before[1:])
+        store.stop("a-0")
+        refuses_to_start("a-0", "POST /sync", ROSTER=" ".join(after))
+        refuses_to_start("a-0", "belongs to b-0", DATA="/run/b-0.db")
+        store.start("a-0")
+        store.sync_all()
+
+        store.stop("a-0")
+        refuses_to_start("a-0", "another roster", NEXT_ROSTER="")
+        store.roster, store.next_roster = after, []
+        store.start("a-0")
+        assert store.call("a-0", 8081, "POST", "/sync", "")[0] == 503
+        store.restart_each(after[1:])
+        store.stop("c-0")
+        store.sync_all()
+    records = "".join(store.call(name, 8081, "GET", f"/{name}/records")[1] for name in after)
+    assert max(collections.Counter(re.findall(r'^"(\w+)"', records, re.M)).values()) == 3
+
+
+def absent_member():
+    store = Store(SIX)
+    eventually(lambda: store.lifering("status")[0] == 0)
+    store.stop("b-1")
+    absence = '"b-1" is expected, but absent'
+    eventually(lambda: absence in store.lifering("status")[1])
+    assert absence in json.loads(store.call("a-0", 7947, "GET", "/overview")[1])["summary"]
+    assert "\nlifering_members_absent 1\n" in store.call("a-0", 7947, "GET", "/metrics")[1]
+    for command in ("rolling", "c-0", "--", "true"), ("keys", "rotate"):
+        status, text = store.lifering(*command)
+        assert status == 75 and "b-1" in text, text
+    store.start("b-1")
+    eventually(lambda: store.lifering("status")[0] == 0)
+
+
+namespaces.isolate(needs_root=False)
+with contextlib.ExitStack() as cleanup:
+    globals()[sys.argv[2]]()
