@@ -34,12 +34,12 @@ class Member:
         self.name, self.host = f"m{number}", namespaces.Host(number, f"10.9.0.{number}")
         self.log = pathlib.Path(f"/run/log{number}")
 
-    def start(self, program=sys.argv[1]):
+    def start(self, program=sys.argv[1], **variables):
         with self.log.open("a") as log:
             self.process = start(cleanup, self.host.inside(program), stderr=log, env={
                 "PATH": "/usr/bin:/bin", "LIMIT": str(LIMIT), "WINDOW": str(10 ** 9), "INSTANCE_IP": self.host.ip,
                 "LIFERING_NAME": self.name, "LIFERING_CLUSTER": "limits", "LIFERING_SEEDS": "10.9.0.1,10.9.0.2",
-                "LIFERING_ALLOW": "10.9.0.0/24", "LIFERING_CONTROL": f"/run/{self.name}.sock"})
+                "LIFERING_ALLOW": "10.9.0.0/24", **variables})
         return self
 
     def wait_until_ready(self):
@@ -137,14 +137,14 @@ def lossy_drain():
         return done.returncode, done.stderr
 
     limiter = Member(1).start()
-    Member(2).start(programs / "lifering-agent")
+    Member(2).start(programs / "lifering-agent", LIFERING_CONTROL="/run/m2.sock")
     limiter.wait_for_ring(2)
     for words, message in [(["drain", "m1", "--wait"], "has drained, but data was lost"),
                            (["rolling", "m1", "--", "false"], "--force would continue"),
                            (["rolling", "m1", "--force", "--", "false"], "false exited with status 1")]:
         assert lifering("uncordon", "m1", "--wait")[0] == 0
         owned = [tenant for tenant in TENANTS if "m1" in subprocess.check_output(
-            [programs / "lifering", "--at", "/run/m1.sock", "owner", tenant], text=True)]
+            [programs / "lifering", "--at", "/run/m2.sock", "owner", tenant], text=True)]
         assert all(limiter.take(tenant) == 1 for tenant in owned)
         code, text = lifering(*words)
         assert code == 1 and message in text and f"lost {len(owned)} objects" in text, (code, text)
