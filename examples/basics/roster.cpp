@@ -17,7 +17,7 @@ int main() {
 
   lifering::hash_ring roster;
   for (const std::string name : {"a-0", "a-1", "b-0", "b-1", "c-0", "c-1"})
-    roster.add({.name = name, .zone = name.substr(0, 1)});
+    roster.add({.name = name, .zone = name.substr(0, name.rfind('-'))});
   lifering::monitor(cluster).expect({"a-0", "a-1", "b-0", "b-1", "c-0", "c-1"});
 
   const lifering::member_list members = cluster.members();

@@ -15,6 +15,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
 import namespaces
@@ -65,6 +66,10 @@ class Store:
             self.processes[name].send_signal(how)
         for name in names:
             assert self.processes.pop(name).wait(PATIENCE) == (0 if how == signal.SIGTERM else -how), self.log(name)
+
+    def wipe(self, name):
+        for path in pathlib.Path("/run").glob(f"{name}.db*"):
+            path.unlink()
 
     def restart_each(self, names):
         for name in names:
@@ -132,8 +137,7 @@ def faults():
         store.start("c-0", "c-1")
 
         store.stop("a-0", how=signal.SIGKILL)
-        for path in pathlib.Path("/run").glob("a-0.db*"):
-            path.unlink()
+        store.wipe("a-0")
         store.start("a-0")
         store.stop("b-0", "b-1", how=signal.SIGKILL)
         store.serves()
@@ -172,6 +176,9 @@ def roster_change():
         refuses_to_start("a-0", "belongs to b-0", DATA="/run/b-0.db")
         store.start("a-0")
         store.sync_all()
+        store.stop("b-0")
+        store.wipe("b-0")
+        store.start("b-0")
 
         store.stop("a-0")
         refuses_to_start("a-0", "another roster", NEXT_ROSTER="")
@@ -183,6 +190,39 @@ def roster_change():
         store.sync_all()
     records = "".join(store.call(name, 8081, "GET", f"/{name}/records")[1] for name in after)
     assert max(collections.Counter(re.findall(r'^"(\w+)"', records, re.M)).values()) == 3
+
+
+def replacement():
+    """All members are replaced. Neither a skipped step nor an empty disk yields an empty store."""
+    before, after = ["a-0", "b-0", "c-0"], ["a-1", "b-1", "c-1"]
+    store = Store(before)
+    strangers = [store.spawn(name, ROSTER=" ".join(after)) for name in after]
+    eventually(lambda: all(f'"{name}"' in store.log("a-0") for name in after))
+    time.sleep(4)
+    assert all(store.call(name, 7947, "GET", "/ready")[0] != 200 for name in after)
+    for each in strangers:
+        each.terminate()
+        each.wait()
+
+    store.next_roster = after
+    store.start(*after)
+    store.restart_each(before)
+    store.stop("b-0", "c-0")
+    store.wipe("b-0")
+    store.processes["b-0"] = store.spawn("b-0")
+    eventually(lambda: "b-0: it has a new disk" in store.call("c-1", 8081, "POST", "/sync", "")[1])
+
+
+def values():
+    store = Store(["a-0", "b-0", "c-0"])
+    store.serves()
+
+    def put(*words):
+        return subprocess.check_output(["curl", "-so/dev/null", "-w%{http_code}", "-XPUT", *words, f"{store.ips['a-0']}:8080/kv/k"])
+
+    assert put("-d", "x" * 60000) == b"204"
+    assert put("-F", "field=y") == put("-HTransfer-Encoding: chunked", "-d", "y" * 70000) == b"400"
+    assert store.call("b-0", 8080, "GET", "/kv/k") == (200, "x" * 60000)
 
 
 def absent_member():

@@ -21,8 +21,8 @@ class replica {
     if (note("member") != name) throw std::runtime_error(path + " belongs to " + note("member"));
     if (!accepts(own.ids())) {
       throw std::runtime_error(path +
-                               " has the data of another roster. To change the roster, set "
-                               "NEXT_ROSTER on all members, and then POST /sync to each");
+                               " has the data of another roster. A change sets NEXT_ROSTER on all "
+                               "members, and must be finished after the first POST /sync");
     }
   }
 
@@ -37,9 +37,11 @@ class replica {
     set_note("required", id);
   }
 
+  std::string required() { return note("required"); }
+
   // Whether this disk may count in the quorums of a member with these rosters.
   bool accepts(const std::string& ids) {
-    return uses(ids, note("complete_for")) && uses(ids, note("required"));
+    return uses(ids, note("complete_for")) && uses(ids, required());
   }
 
   // Takes part in a quorum: stores the record, unless it is empty, and returns the key's latest.

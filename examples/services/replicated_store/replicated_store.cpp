@@ -19,6 +19,8 @@
 using request = const httplib::Request&;
 using response = httplib::Response&;
 
+constexpr std::size_t max_value_size = std::size_t{64} << 10;
+
 // Serves until the result is destroyed. A handler's exception becomes status 503.
 std::jthread serve(httplib::Server& server, int port, std::size_t connections) {
   server.new_task_queue = [connections] { return new httplib::ThreadPool(connections); };
@@ -44,9 +46,20 @@ std::jthread serve(httplib::Server& server, int port, std::size_t connections) {
 
 void add_client_routes(httplib::Server& server, quorum& replicas) {
   const std::string path = R"(/kv/([\w.:-]{1,200}))";
-  server.set_payload_max_length(64 << 10);
-  server.Put(path, [&](request in, response out) {
-    replicas.write(in.matches[1], in.body);
+  server.set_payload_max_length(max_value_size);
+  // Reading the body here keeps cpp-httplib from parsing it as a form.
+  server.Put(path, [&](request in, response out, const httplib::ContentReader& read) {
+    std::string value;
+    const auto append = [&](const char* bytes, std::size_t size) {
+      return value.append(bytes, size).size() <= max_value_size;
+    };
+    if (in.is_multipart_form_data() || !read(append)) {
+      out.status = 400;
+      out.set_header("Connection", "close");
+      out.body = "a value is the whole body, with at most 64 KiB\n";
+      return;
+    }
+    replicas.write(in.matches[1], value);
     out.status = 204;
   });
   server.Get(path, [&](request in, response out) {

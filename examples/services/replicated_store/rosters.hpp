@@ -49,6 +49,10 @@ struct rosters {
   bool are_changing() const { return id_of(current) != id_of(next); }
   std::string ids() const { return id_of(current) + id_of(next); }
 
+  bool overlap(const std::string& other_ids) const {
+    return uses(other_ids, id_of(current)) || uses(other_ids, id_of(next));
+  }
+
   std::set<std::string> names() const {
     std::set<std::string> all;
     for (const auto* roster : {&current, &next}) {
