@@ -272,3 +272,29 @@ TEST_CASE("denying membarrier after startup aborts with the remedy", "[ring][str
   CHECK(WEXITSTATUS(status) == aborted);
   CHECK_THAT(printed, Catch::Matchers::ContainsSubstring("Allow membarrier in the seccomp filter"));
 }
+
+TEST_CASE("threads that fill a ring's remembered replicas all get the lists of a lone reader",
+          "[ring][stress]") {
+  hash_ring shared{small_slots()};
+  hash_ring lone{small_slots()};
+  for (int change = 0; change < 30; ++change) {
+    for (hash_ring* ring : {&shared, &lone})
+      ring->add({.name = std::to_string(change), .zone = std::to_string(change % 7 % 4)});
+    std::vector<std::vector<std::string>> expected;
+    for (int key = 0; key < 200; ++key)
+      expected.push_back(lone.owners(std::to_string(key), 12));
+    std::atomic<int> differences{0};
+    std::vector<std::jthread> readers;
+    for (const std::size_t count : {2U, 3U, 5U, 12U}) {
+      readers.emplace_back([&, count] {
+        for (std::size_t key = 0; key < expected.size(); ++key) {
+          std::vector<std::string> prefix = expected[key];
+          prefix.resize(std::min(count, prefix.size()));
+          if (shared.owners(std::to_string(key), count) != prefix) ++differences;
+        }
+      });
+    }
+    readers.clear();
+    REQUIRE(differences == 0);
+  }
+}

@@ -33,6 +33,10 @@ class overridden_table : public owner_table {
     placement_table_->preference_list(hash >> shift_ << shift_, list);
   }
 
+  bool sort_by_preference(std::uint32_t hash, std::span<node_number> nodes) const final {
+    return placement_table_->sort_by_preference(hash >> shift_ << shift_, nodes);
+  }
+
   std::vector<point> arcs() const final {
     std::vector<point> arcs(size());
     for (std::uint32_t segment = 0; segment < arcs.size(); ++segment)

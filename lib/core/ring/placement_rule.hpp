@@ -50,6 +50,13 @@ class owner_table {
   /// The longest preference list that can be computed without allocating memory.
   static constexpr std::size_t max_short_list = 16;
 
+  /// Puts up to `max_sorted` nodes that can own keys into the order of a hash's preference list,
+  /// without looking at the others. Returns false if the placement can't do that.
+  virtual bool sort_by_preference(std::uint32_t /*hash*/, std::span<node_number> /*nodes*/) const {
+    return false;
+  }
+  static constexpr std::size_t max_sorted = 128;
+
   /// If the placement has its own rule for bounded loads (as HAProxy does), returns the load at
   /// which this node counts as full. See ring_table::pick() for `total` and `factor`.
   virtual std::optional<std::uint64_t> load_limit(node_number /*node*/, std::uint64_t /*total*/,

@@ -86,6 +86,19 @@ class segment_table : public owner_table {
     }
   }
 
+  bool sort_by_preference(std::uint32_t hash, std::span<node_number> nodes) const final {
+    LIFERING_CHECK(nodes.size() <= max_sorted);
+    std::array<node_score, max_sorted> storage;
+    const auto scores = std::span{storage}.first(nodes.size());
+    std::ranges::transform(nodes, scores.begin(), [&](node_number number) {
+      return scores_.score(*scores_.index_of(number), hash >> shift_);
+    });
+    std::sort(scores.begin(), scores.end());
+    std::ranges::transform(scores, nodes.begin(),
+                           [this](const node_score& each) { return scores_.number(each.node); });
+    return true;
+  }
+
   std::vector<point> arcs() const final {
     std::vector<point> arcs(size());
     for (std::uint32_t segment = 0; segment < arcs.size(); ++segment) {

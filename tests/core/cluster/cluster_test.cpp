@@ -47,6 +47,12 @@ TEST_CASE("two members agree on each key's owner immediately after the join", "[
   CHECK(lifering_test::held(first.ring()).find("b")->zone == "east");
   CHECK(first.owners("key", 3).size() == 2);
   CHECK(first.owners("key", 3).at(0).name == first.owner("key")->name);
+  std::vector<lifering::member_view> views(20);
+  views.back() = first.owner("key");
+  REQUIRE(first.owners("key", views) == 2);
+  CHECK(views[0]->name == first.owner("key")->name);
+  CHECK(views[1]->name == first.owners("key", 2).at(1).name);
+  CHECK_FALSE(views.back());
   int owned = 0;
   for (int i = 0; i < 1000; ++i) {
     const std::string key = "key-" + std::to_string(i);

@@ -30,6 +30,8 @@ bool is_consistent(const cluster& member) {
   for (std::size_t i = 1; i < all.size(); ++i)
     sorted = sorted && all[i - 1].name < all[i].name;
   static_cast<void>(member.owners("key", 3));
+  std::vector<lifering::member_view> views(3);
+  if (member.owners("key", views) > 1 && views[0]->name == views[1]->name) std::abort();
   static_cast<void>(member.owns("key"));
   static_cast<void>(find_member(member, "a"));
   static_cast<void>(member.self());

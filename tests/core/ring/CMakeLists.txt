@@ -7,6 +7,7 @@ lifering_test(ring
     classic_test.cpp
     crc32_test.cpp
     diff_test.cpp
+    known_owners_test.cpp
     oracle_test.cpp
     placement_test.cpp
     reference_test.cpp

@@ -44,6 +44,25 @@ TEST_CASE("a lookup does not allocate", "[ring]") {
   }
 }
 
+TEST_CASE("replicas are found without allocating, even if a zone has one node or is skipped",
+          "[ring]") {
+  auto nodes = address_nodes(1000);
+  for (std::size_t i = 0; i < nodes.size(); ++i)
+    nodes[i].zone = i == 0 ? "lone" : "large";
+  const auto ring = ring_of(placement_options::slots(), nodes).snapshot();
+  const auto keys = some_keys(100);
+  std::array<const ring_node*, 3> three{};
+  const std::size_t before = allocations;
+  std::size_t found = 0;
+  for (const std::string& key : keys) {
+    found += ring.owners(key, three);
+    found += ring.owners(key, three, [](const ring_node& node) { return node.zone == "lone"; });
+  }
+  const std::size_t after = allocations;
+  CHECK(found == 6 * keys.size());
+  CHECK(after == before);
+}
+
 TEST_CASE("a change that fails to allocate memory leaves the ring unchanged", "[ring]") {
   const std::vector<std::pair<const char*, std::function<void(hash_ring&)>>> changes{
       {"add", [](hash_ring& ring) { ring.add({"a newcomer with a long name"}); }},

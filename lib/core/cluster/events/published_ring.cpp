@@ -72,13 +72,40 @@ member_view published_ring::owner(std::string_view key) const {
   return result;
 }
 
+void published_ring::state::visit_owners(std::string_view key, std::size_t n, auto visit) const {
+  const ring_view view = ring_detail::snapshot::as_view(ring.get(), nullptr);
+  std::array<const ring_node*, ring_detail::owner_table::max_short_list> few;
+  std::vector<const ring_node*> many(n > few.size() ? std::min(n, view.size()) : 0);
+  const auto nodes = n > few.size() ? std::span(many) : std::span(few).first(n);
+  for (const ring_node* node : nodes.first(view.owners(key, nodes)))
+    if (const member* found = member_of(*node)) visit(*found);
+}
+
 std::vector<member> published_ring::owners(std::string_view key, std::size_t n) const {
   const auto pin = published_.acquire();
-  const ring_view ring = ring_detail::snapshot::as_view(pin.state->ring.get(), pin.hazard);
+  const member_view releases_pin(pin.hazard);
   std::vector<member> result;
-  for (const ring_node* node : ring.owners(key, n))
-    if (const member* found = pin.state->member_of(*node)) result.push_back(*found);
+  result.reserve(std::min(n, pin.state->ring->nodes().size()));
+  pin.state->visit_owners(key, n, [&](const member& found) { result.push_back(found); });
   return result;
+}
+
+std::size_t published_ring::owners(std::string_view key, std::span<member_view> out) const {
+  // Each view needs its own hazard pointer to the same state, so a change of the ring restarts.
+  while (true) {
+    const auto pin = published_.acquire();
+    const member_view releases_pin(pin.hazard);
+    std::size_t count = 0;
+    bool is_current = true;
+    pin.state->visit_owners(key, out.size(), [&](const member& found) {
+      const auto another = published_.acquire();
+      out[count] = member_view(another.hazard);
+      is_current = is_current && another.state == pin.state;
+      if (is_current) out[count++].member_ = &found;
+    });
+    std::ranges::generate(out.subspan(count), [] { return member_view(); });
+    if (is_current) return count;
+  }
 }
 
 std::optional<std::uint64_t> published_ring::owned_since(std::string_view key,

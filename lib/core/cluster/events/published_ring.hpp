@@ -7,6 +7,7 @@
 #include <lifering/cluster/event.hpp>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -39,6 +40,7 @@ class published_ring {
   }
   member_view owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
+  std::size_t owners(std::string_view key, std::span<member_view> out) const;
   /// See owned_keys::since().
   std::optional<std::uint64_t> owned_since(std::string_view key, token_state tokens) const noexcept;
 
@@ -61,6 +63,8 @@ class published_ring {
           std::shared_ptr<const owned_keys> keys);
     ~state();
     const member* member_of(const ring_node& node) const;
+    /// Calls `visit` with the member of each of the key's first `n` nodes.
+    void visit_owners(std::string_view key, std::size_t n, auto visit) const;
 
     const std::shared_ptr<const ring_detail::snapshot> ring;
     const present_members::list members;
