@@ -21,7 +21,7 @@ int main(int argc, char** argv) try {
   server.Get("/", [&](const httplib::Request&, httplib::Response& response) {
     response.set_content("served by " + cluster.name() + '\n', "text/plain");
   });
-  const local_server local(server);  // Runs it in the background, on a loopback port.
+  const local_server local(server);  // Runs it in the background, on a Unix socket.
 
   const auto tenant = [](const auto& request) { return request.header("X-Tenant"); };
   const lifering::http_router router(

@@ -58,7 +58,8 @@ class Workload:
         resolver = pathlib.Path("/run/etc/resolv.conf")
         resolver.unlink(missing_ok=True)
         resolver.write_text(f"search {NAMESPACE}.svc.cluster.local svc.cluster.local cluster.local\nnameserver {NODE}\noptions ndots:5\n")
-        (mount,), (volume,) = self.container["volumeMounts"], self.spec["volumes"]
+        mount, volume = (next(each for each in all if each["name"] == "key")
+                         for all in (self.container["volumeMounts"], self.spec["volumes"]))
         directory = pathlib.Path("/run" + mount["mountPath"])
         shutil.rmtree(directory, ignore_errors=True)
         (directory / "..1").mkdir(parents=True)
@@ -76,6 +77,9 @@ class Workload:
             run(f"mount -o remount,bind,ro {self.root}")
             for source, target in ("/run/etc", "etc"), ("/dev", "dev"), ("/proc", "proc"):
                 run(f"mount --rbind {source} {self.root}/{target}")
+            for scratch in self.container["volumeMounts"]:
+                if scratch is not mount:
+                    run(f"mount -t tmpfs tmpfs {self.root}{scratch['mountPath']}")
 
     def addresses_of(self, full_name):
         """Knows only the full names of the Services that publish their pods before they are ready, and treats all as headless."""

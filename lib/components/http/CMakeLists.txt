@@ -2,7 +2,7 @@
 
 lifering_layer(http
   SOURCES
-    wire/message.cpp wire/parser.cpp wire/request.cpp
+    wire/buffers.cpp wire/message.cpp wire/parser.cpp wire/request.cpp
     driver/connection.cpp driver/destinations.cpp driver/exchange.cpp driver/front_end.cpp driver/router.cpp
   LINKS lifering lifering::boost lifering::sodium)
 # Boost's private namespace and settings must not reach the other files.

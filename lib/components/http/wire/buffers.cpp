@@ -1,0 +1,32 @@
+#include "http/wire/buffers.hpp"
+
+#include <cstddef>
+#include <vector>
+
+namespace lifering::http_detail {
+namespace {
+
+constexpr std::size_t min_spare_size = std::size_t{4} << 10;
+constexpr std::size_t max_spare_size = std::size_t{256} << 10;
+constexpr std::size_t max_spares = 32;
+
+/// Each router has its own thread, so these belong to one router.
+thread_local std::vector<std::string> spares;
+
+}  // namespace
+
+void append_bytes(std::string& out, std::string_view bytes) {
+  if (out.capacity() < min_spare_size && bytes.size() >= min_spare_size && !spares.empty()) {
+    out.swap(spares.back().assign(out));
+    spares.pop_back();
+  }
+  out += bytes;
+}
+
+void release(std::string& buffer) {
+  const bool fits = buffer.capacity() >= min_spare_size && buffer.capacity() <= max_spare_size;
+  if (fits && spares.size() < max_spares) spares.emplace_back().swap(buffer);
+  std::string().swap(buffer);
+}
+
+}  // namespace lifering::http_detail

@@ -1,0 +1,16 @@
+// Reuses the memory of large buffers. malloc would return it to the kernel after each burst, and
+// the page faults of the next one would cost more than the copying.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+namespace lifering::http_detail {
+
+/// Like `out += bytes`, but takes a large buffer from those that this thread has released.
+void append_bytes(std::string& out, std::string_view bytes);
+
+/// Leaves the string empty and without memory. A thread keeps at most 8 MiB for reuse.
+void release(std::string& buffer);
+
+}  // namespace lifering::http_detail
