@@ -1,6 +1,8 @@
 #include "net/stream.hpp"
 
+#include <algorithm>
 #include <asio/error.hpp>
+#include <bit>
 #include <lifering/error.hpp>
 #include <utility>
 
@@ -75,7 +77,10 @@ void stream::read_completed(std::error_code error, std::size_t size) {
   has_received_data_ = has_received_data_ || size > 0;
   if (!error && !is_released_) deliver_frames(size);
   if (phase_ == phase::ended) return;
-  if (!error) return connection_->read_some(read_buffer_, shared_from_this());
+  if (!error) {
+    resize_read_buffer(size);
+    return connection_->read_some(read_buffer_, shared_from_this());
+  }
   if (error != asio::error::eof) return fail(error);
   has_received_eof_ = true;
   if (!is_released_) {
@@ -84,6 +89,14 @@ void stream::read_completed(std::error_code error, std::size_t size) {
                                         : std::error_code(asio::error::connection_reset));
   }
   if (has_sent_eof_) end();
+}
+
+/// A large frame takes few reads, but the buffer stays no larger than what has arrived of it.
+void stream::resize_read_buffer(std::size_t last_read) {
+  const std::size_t wanted = std::clamp(std::bit_floor(reader_.buffered()), min_read, max_read);
+  const bool is_too_small = wanted > read_buffer_.size() && last_read == read_buffer_.size();
+  if (is_too_small || wanted < read_buffer_.size())
+    read_buffer_ = std::vector<std::uint8_t>(wanted);
 }
 
 void stream::deliver_frames(std::size_t size) {
@@ -114,6 +127,13 @@ bool stream::reserve_queue_space(std::size_t bytes) {
 void stream::send(std::span<const std::uint8_t> frame) {
   if (!reserve_queue_space(frame.size())) return;
   queued_.insert(queued_.end(), frame.begin(), frame.end());
+  send_queued();
+}
+
+void stream::send_without_copy(std::vector<std::uint8_t>& frame) {
+  if (!queued_.empty() || frame.size() <= max_read) return send(frame);
+  if (!reserve_queue_space(frame.size())) return;
+  queued_.swap(frame);
   send_queued();
 }
 

@@ -57,6 +57,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   /// Queues a frame. The stream fails if all streams together have too much queued.
   void send(std::span<const std::uint8_t> frame);
+  /// Like send(), but may take the vector's memory.
+  void send_without_copy(std::vector<std::uint8_t>& frame);
 
   wire::stream_handshake& handshake() noexcept { return handshake_; }
 
@@ -90,6 +92,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   void read_completed(std::error_code error, std::size_t size) override;
   /// Feeds `size` newly read bytes to the frame reader, and passes complete frames to the handler.
   void deliver_frames(std::size_t size);
+  void resize_read_buffer(std::size_t last_read);
   void write_completed(std::error_code error, std::size_t size) override;
   /// Counts `bytes` against the limit for all streams' send queues. If that would exceed the limit,
   /// makes the stream fail and returns false.
@@ -120,7 +123,9 @@ class stream final : public connection_user, public std::enable_shared_from_this
   // Frames wait in `queued_` while the connection is writing those in `in_flight_`.
   std::vector<std::uint8_t> queued_;
   std::vector<std::uint8_t> in_flight_;
-  std::array<std::uint8_t, 2048> read_buffer_{};
+  static constexpr std::size_t min_read = 2048;
+  static constexpr std::size_t max_read = 64 << 10;
+  std::vector<std::uint8_t> read_buffer_ = std::vector<std::uint8_t>(min_read);
   wire::frame_reader reader_;
   wire::stream_handshake handshake_{!swim::is_accepted(id_)};
   // Packets that wait for the end of the handshake; see hold().
