@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -185,7 +186,8 @@ void append_big_endian(std::string& bytes, Number value) {
 template <class Number>
 Number take_big_endian(std::string_view& bytes) {
   if (bytes.size() < sizeof(Number)) return Number{};
-  const std::uint64_t value = lifering::base::read_big_endian(bytes.substr(0, sizeof(Number)));
+  const std::uint64_t value = lifering::base::read_big_endian(
+      std::span<const char, sizeof(Number)>(bytes.data(), sizeof(Number)));
   bytes.remove_prefix(sizeof(Number));
   return static_cast<Number>(value);
 }
