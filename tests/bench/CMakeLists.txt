@@ -23,7 +23,6 @@ lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring testing cluster lifecycle net wire swim ring base)
 lifering_benchmark(bench_erase_on_owner state_map cluster lifecycle net wire swim ring base)
 lifering_benchmark(bench_handoff testing handoff handoff_machine cluster lifecycle net wire swim ring base)
-lifering_benchmark(bench_state_map testing handoff handoff_machine state_map cluster lifecycle net wire swim ring base)
 lifering_benchmark(bench_cache_group cache_shards ring wire swim base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim lifecycle wire swim ring base)
 lifering_benchmark(bench_crowd sim lifecycle wire swim ring base)
@@ -52,6 +51,12 @@ endif()
 if(TARGET lifering::control)
   lifering_program(bench_clients SOURCES bench_clients.cpp LINKS lifering::client lifering::testing lifering::control)
   lifering_benchmark(bench_member control cluster lifecycle net wire swim ring base)
+endif()
+if(TARGET hello_protocol AND TARGET bench_shards AND TARGET lifering::http AND TARGET lifering::compat)
+  lifering_program(bench_survey
+    SOURCES survey/caches.cpp survey/clusters.cpp survey/grpc_calls.cpp survey/main.cpp survey/rings.cpp survey/state.cpp
+    LINKS hello_protocol lifering::cache lifering::client lifering::compat lifering::control lifering::grpc lifering::http
+      lifering::ownership lifering::testing)
 endif()
 if(TARGET bench_member AND TARGET control_test AND NOT LIFERING_SANITIZE)
   lifering_add_test(control.large_cluster

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """lifering::cache beside groupcache, and then lifering-cache beside memcached, in about three minutes.
 
-    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|many|unhealthy|memcached]...]
+    tests/bench/bench_loader.py [BUILD TREE [restart|many|unhealthy|memcached]...]
 
 It needs root, for network namespaces, and nftables. The tree, by default build/release, needs the targets bench_loader and lifering-cache-server.
 The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached and libmemcached-tools.
@@ -74,60 +74,10 @@ def report(title, values, digits=2):
     print(f"{title:<72}{statistics.median(values):9.{digits}f}{spread}", flush=True)
 
 
-def compare(title, unit, ours, theirs):
-    report(f"{title}: lifering, {unit}", ours, 1)
-    report(f"{title}: groupcache, {unit}", theirs, 1)
-    report(f"{title}: groupcache = 1", [a / b for a, b in zip(ours, theirs)])
-
-
 def in_own_network(function):
     """Runs the function in a new network namespace, so that both caches can use the same ports concurrently."""
     namespaces.isolate()
     return function()
-
-
-def local(programs):
-    clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
-    for count, order in itertools.product((2000, 200_000), ("load", "random")):
-        nanoseconds, gains = ([], []), ([], [])
-        keys = [members[0].request("keys user:", count, "own") for members in clusters]
-        for members in clusters:
-            members[0].request("get 1 32")
-            if order == "random":
-                members[0].request("shuffle")
-        for _ in range(TURNS):
-            for side, (member, _) in enumerate(clusters):
-                passes = int(1_000_000 // keys[side])
-                before = member.cpu_seconds()
-                alone = member.request("get", passes, 1)
-                nanoseconds[side].append((member.cpu_seconds() - before) / (passes * keys[side]) * 1e9)
-                gains[side].append(2 * alone / member.request("get", 2 * passes, 2))
-        compare(f"a local hit among {count // 2} keys in {order} order", "ns", *nanoseconds)
-        report("  hits of two threads, one thread = 1: lifering", gains[0])
-        report("  hits of two threads, one thread = 1: groupcache", gains[1])
-    stop(*clusters)
-
-
-def remote(programs):
-    clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
-    for threads in (1, 16):
-        microseconds = ([], [])
-        for turn in range(TURNS):
-            for side, (requester, owner) in enumerate(clusters):
-                # Each key is requested once, so that neither cache has a local copy of it.
-                prefix = f"{threads}:{turn}:"
-                owner.request("keys", prefix, 10_000, "own")
-                owner.request("get 1 16")
-                keys = requester.request("keys", prefix, 10_000, "foreign")
-                loads = owner.request("loads")
-                before = requester.cpu_seconds() + owner.cpu_seconds()
-                requester.request("get 1", threads)
-                used = requester.cpu_seconds() + owner.cpu_seconds() - before
-                if (requester.request("loads"), owner.request("loads")) != (0, loads):
-                    sys.exit("a get that should have hit has called the loader")
-                microseconds[side].append(used / keys * 1e6)
-        compare(f"a hit on another member, {threads} at a time", "microseconds of both", *microseconds)
-    stop(*clusters)
 
 
 def hit_rate_after_restart(program, full):
@@ -245,17 +195,19 @@ def unhealthy(program):
     stop(members)
 
 
+def build_groupcache(directory):
+    yardstick = Path(directory) / "groupcache"
+    subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
+                   env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
+    return yardstick
+
+
 def main():
     tree = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE / "../../build/release"
-    benchmarks = sys.argv[2:] or ["local", "remote", "restart", "many", "unhealthy", "memcached"]
-    compared = [benchmark for benchmark in (local, remote, restart) if benchmark.__name__ in benchmarks]
-    with tempfile.TemporaryDirectory() as work:
-        yardstick = Path(work) / "groupcache"
-        if compared:
-            subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
-                           env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
-        for benchmark in compared:
-            benchmark([tree / "bin/bench_loader", yardstick])
+    benchmarks = sys.argv[2:] or ["restart", "many", "unhealthy", "memcached"]
+    if "restart" in benchmarks:
+        with tempfile.TemporaryDirectory() as work:
+            restart([tree / "bin/bench_loader", build_groupcache(work)])
     if "many" in benchmarks:
         in_own_network(lambda: many(tree / "bin/bench_loader"))
     if "unhealthy" in benchmarks:
@@ -264,4 +216,5 @@ def main():
         in_own_network(lambda: subprocess.run(["bash", HERE / "bench_cache.sh", tree / "bin/lifering-cache"], check=True))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,66 @@
+// The gRPC router, on two members.
+#include <lifering/grpc.hpp>
+
+#include "hello.grpc.pb.h"
+#include "members.hpp"
+
+namespace survey {
+namespace {
+
+/// Routes a call by the first word of its text, and serves it without the router if that is empty.
+class greeter final : public hello::Greeter::CallbackService {
+ public:
+  explicit greeter(lifering::cluster& member)
+      : router_(member, grpc::InsecureChannelCredentials()),
+        server_(grpc::ServerBuilder()
+                    .AddListeningPort(member.self().service, grpc::InsecureServerCredentials())
+                    .RegisterService(this)
+                    .BuildAndStart()) {}
+
+  grpc::ServerUnaryReactor* Greet(grpc::CallbackServerContext* context,
+                                  const hello::GreetRequest* request,
+                                  hello::GreetResponse* response) override {
+    if (const auto key = request->user().substr(0, request->user().find(' ')); !key.empty()) {
+      if (auto* sent = router_.forward(context, "/hello.Greeter/Greet", key, request, response))
+        return sent;
+    }
+    grpc::ServerUnaryReactor* const reactor = context->DefaultReactor();
+    reactor->Finish(grpc::Status::OK);
+    return reactor;
+  }
+
+ private:
+  lifering::grpc_router router_;
+  std::unique_ptr<grpc::Server> server_;
+};
+
+}  // namespace
+
+void grpc_calls() {
+  members group(2);
+  const greeter first(group.all[0]);
+  const greeter second(group.all[1]);
+  group.start();
+  const auto stub = hello::Greeter::NewStub(
+      grpc::CreateChannel(group.all[0].self().service, grpc::InsecureChannelCredentials()));
+  const auto key_of = [&](const lifering::cluster& owner) {
+    return *std::ranges::find_if(keys, [&](const std::string& each) { return owner.owns(each); });
+  };
+  for (const std::size_t size : {100U, 1'000'000U}) {
+    const auto call = [&](const std::string& name, const std::string& key) {
+      hello::GreetRequest request;
+      request.set_user(key + std::string(size, ' '));
+      return job(name, size > 100 ? 20 : 300, [&stub, request](std::size_t) {
+        grpc::ClientContext context;
+        hello::GreetResponse response;
+        const grpc::Status status = stub->Greet(&context, request, &response);
+        if (!status.ok()) throw std::runtime_error(status.error_message());
+      });
+    };
+    const job direct = call("a call without the router", "");
+    row(call("gRPC call on the owner" + with(size, "B"), key_of(group.all[0])), direct);
+    row(call("gRPC call, forwarded" + with(size, "B"), key_of(group.all[1])), direct);
+  }
+}
+
+}  // namespace survey
