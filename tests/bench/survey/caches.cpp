@@ -33,8 +33,8 @@ void calls(std::deque<lifering::cache_node>& nodes, std::size_t size, const std:
     row({"cache hit" + where, is_local ? 10 * count : count,
          [&](std::size_t i) { ours.get(hot[i % count]).or_throw(); }},
         is_local ? copy : other);
-    row({"cache get_many() of " + std::to_string(count) + where, 2,
-         [&](std::size_t) { use(ours.get_many(hot)); }},
+    row({"cache get_many(), each of " + std::to_string(count) + " keys" + where, 2 * count,
+         [&](std::size_t i) { i % count == 0 ? use(ours.get_many(hot)) : void(); }},
         other);
     row({"cache miss" + where, count, [&](std::size_t i) { ours.get(all[count + i]).or_throw(); }},
         other);
