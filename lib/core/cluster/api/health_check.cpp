@@ -60,10 +60,15 @@ void health_check::on_tick() {
 
 void health_check::report(const std::string& fault) {
   member_.report_health(*this, fault.empty() ? component_health::good : component_health::bad);
-  if (std::exchange(last_fault_, fault) == fault || fault.empty()) return;
+  if (fault.empty()) last_fault_.clear();
+  if (fault == last_fault_) return;
+  bool is_logged = false;
   // Runbook: "The health check failed"
-  log_(log_topic::failure, log_level::warning, steady_now(),
-       [&] { return "The health check failed: is_healthy " + fault + '.'; });
+  log_(log_topic::failure, log_level::warning, steady_now(), [&] {
+    is_logged = true;
+    return "The health check failed: is_healthy " + fault + '.';
+  });
+  if (is_logged) last_fault_ = fault;  // Otherwise a later check logs the new reason.
 }
 
 }  // namespace lifering::cluster_detail
