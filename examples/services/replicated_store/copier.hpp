@@ -22,12 +22,12 @@ class copier {
   // Fetches the writes that this member has missed.
   void catch_up() {
     const bool is_new = !disk_.has_data();
+    const bool has_sync_begun = fetch_all(/*required=*/"");
     for (const lifering::member& each : cluster_.members()) {
       // It would otherwise become part of a second, empty store.
       if (is_new && !each.metadata.empty() && !rosters_.overlap(each.metadata))
         throw std::runtime_error(each.name + " has another roster; set ROSTER and NEXT_ROSTER");
     }
-    const bool has_sync_begun = fetch_all(/*required=*/"");
     if (is_new && has_sync_begun) {
       copy_for_next_roster();
     } else if (is_new) {
