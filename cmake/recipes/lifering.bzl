@@ -91,8 +91,10 @@ def _core():
         includes = ["generated", "lib/components", "lib/core"],
     )
     lifecycle = ["lib/core/cluster/lifecycle/*.cpp"]
-    layers = [_layer(name, ["lib/core/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "state_map", "handoff"]]
+    layers = [_layer(name, ["lib/core/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "state_map"]]
     layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/core/cluster/**/*.cpp"], exclude = lifecycle)]
+    handoff = ["lib/core/handoff/driver.cpp", "lib/core/handoff/options.cpp"]
+    layers += [_layer("handoff", handoff), _layer("handoff_machine", ["lib/core/handoff/*.cpp"], exclude = handoff)]
     _library(
         "lifering",
         layers + [_messages("core", "wire", ["lifering", "record"]), _messages("core", "cluster", ["condition"]), _messages("core", "state_map", ["erasure"]), _messages("core", "handoff", ["handoff"]), _build_version()],

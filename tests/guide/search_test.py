@@ -26,7 +26,7 @@ QUESTIONS = [
     ("How fast is a failure detected?", "How fast failures are detected"),
     ("rolling restart", "Rolling restarts"),
     ("compare with etcd", "Compared with other systems"),
-    ("replicas in different racks", "replicas in different racks"),
+    ("replicas in different racks", "Spread replicas over zones"),
     ("move a hot tenant to another member", "Move hot tenants"),
     ("leader election", "Jobs and singletons"),
     ("Python client", "Python and other languages"),

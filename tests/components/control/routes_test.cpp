@@ -891,7 +891,7 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
   CHECK(
       whole("/status") ==
       '{' + health_fields + self +
-          R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"flap_damped":[],)"
+          R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"absent":[],"flap_damped":[],)"
           R"("unresponsive":[],"differing":[],"rebalancing":[],"degraded":[],"exhausted":[],"blocked":[],)"
           R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"members":3})");
   CHECK(whole("/overview") ==
