@@ -22,16 +22,12 @@ using in_ms = std::chrono::duration<double, std::milli>;
 struct node {
   explicit node(lifering::options options) : cluster(std::move(options)) {}
 
-  void add_map() {
-    map = std::make_unique<lifering::handoff_map<std::string>>(
-        cluster, lifering::handoff_map_options{.name = "bench"},
-        lifering::handoff_functions<std::string>{
-            .save = [](const std::string& object) { return object; },
-            .restore = [](std::string_view bytes) { return std::string(bytes); }});
-  }
-
   lifering::cluster cluster;
-  std::unique_ptr<lifering::handoff_map<std::string>> map;
+  lifering::handoff_map<std::string> map{
+      cluster,
+      {.name = "bench"},
+      {.save = [](const std::string& object) { return object; },
+       .restore = [](std::string_view bytes) { return std::string(bytes); }}};
 };
 
 lifering::options options_of(lifering::testing::network& network, std::size_t number) {
@@ -44,7 +40,7 @@ lifering::options options_of(lifering::testing::network& network, std::size_t nu
 lifering::handoff_lock<std::string> lock(std::list<node>& nodes, std::size_t key) {
   for (;; std::this_thread::sleep_for(1ms)) {
     for (node& each : nodes) {
-      auto held = each.map->lock(std::to_string(key), 1min);
+      auto held = each.map.lock(std::to_string(key), 1min);
       if (held.error() != lifering::errc::not_owner) return std::move(held).or_throw();
     }
   }
@@ -60,7 +56,7 @@ void move(std::size_t objects, std::size_t bytes) {
   lifering::testing::network network;
   std::list<node> nodes;
   for (std::size_t i = 0; i < 3; ++i)
-    nodes.emplace_back(options_of(network, i)).add_map();
+    nodes.emplace_back(options_of(network, i));
   for (node& each : nodes)
     &each != &nodes.back() ? each.cluster.start().or_throw() : void();
   for (std::size_t key = 0; key < objects; ++key)
@@ -95,15 +91,8 @@ void crash(std::size_t size) {
                                [&](node& each) { return each.cluster.ring().size() == count; });
   };
   for (std::size_t i = 0; i < size; ++i)
-    nodes.emplace_back(options_of(network, i));
-  for (node& each : nodes)
-    each.cluster.serve();
+    nodes.emplace_back(options_of(network, i)).cluster.start().or_throw();
   if (!eventually([&] { return all_see(size); }, 5min)) std::puts("the cluster did not form");
-  // Hundreds of maps that start together would overload one machine with their polls.
-  for (node& each : nodes) {
-    each.add_map();
-    std::this_thread::sleep_for(100ms);
-  }
   std::vector<std::size_t> keys;
   for (std::size_t key = 0; keys.size() < 1000; ++key) {
     if (nodes.back().cluster.owns(std::to_string(key))) keys.push_back(key);
