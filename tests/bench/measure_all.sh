@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures the sections "Membership and failure detection" and "Ring lookups" of examples/guide/measurements.md, in
+# Measures the sections "Membership and failure detection" and "Key distribution" of examples/guide/measurements.md, in
 # about 35 minutes. Needs root and an otherwise idle machine.
 #
 #   tests/bench/measure_all.sh [BUILD TREE [OUTPUT DIRECTORY]]     default build/release and its subdirectory measurements
