@@ -69,12 +69,14 @@ class SharedBuffer(Cluster):
 
 
 class UnixSocket(Cluster):
-    def listen(self, backlog=1024):
+    def listen(self, backlog=1024, delay=0):
         server = socketserver.ThreadingUnixStreamServer(self.path, Request, bind_and_activate=False)
         server.name, server.dispatch, server.daemon_threads, server.request_queue_size = "unix", self.dispatch, True, backlog
         server.server_bind()
         server.server_activate()
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        serving = threading.Timer(delay, server.serve_forever, (0.05,))
+        serving.daemon = True
+        serving.start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         return server
@@ -98,6 +100,12 @@ class UnixSocket(Cluster):
         clients = [self.begin("POST /", body="x", key="k") for _ in range(30)]
         self.assertEqual({each.response() for each in clients}, {(200, "unix")})
         self.assertEqual(len(self.seen), 30)
+
+    def test_a_probe_is_repeated_while_the_backlog_is_full(self):
+        self.listen(backlog=0, delay=3)
+        self.enterContext(socket.socket(socket.AF_UNIX)).connect(self.path)
+        self.start(1, SERVER=self.path)
+        self.assertEqual(self.call("GET /", key="k"), (200, "unix"))
 
     def test_a_write_waits_for_a_server_that_replaces_its_socket(self):
         first = self.listen()
