@@ -226,13 +226,15 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
 
 TEST_CASE("async_lock() locks a key of a handoff_map", "[asio]") {
   lifering::testing::network network;
-  lifering::cluster member(network.options("a"));
+  lifering::options options = network.options("a");
+  options.protocol.tolerated_outage = 1min;  // A slow machine must not look like a pause.
+  lifering::cluster member(options);
   lifering::handoff_map<int> map(
       member, {.name = "numbers"},
       {.save = [](int) { return std::string(); }, .restore = [](std::string_view) { return 0; }});
   CHECK(lifering::async_lock(map, "key", asio::use_future).get().error() == errc::not_owner);
   member.start().or_throw();
-  auto held = lifering::async_lock(map, "key", asio::use_future).get().or_throw();
+  auto held = lifering::async_lock(map, "key", 1min, asio::use_future).get().or_throw();
   CHECK(lifering::async_lock(map, "key", 1ms, asio::use_future).get().error() == errc::timed_out);
   auto next = lifering::async_lock(map, "key", asio::use_future);
   held.emplace(7);

@@ -1123,16 +1123,19 @@ TEST_CASE("run() reports readiness, and completes the running calls after the le
 TEST_CASE("grpc_dispatch() executes each call once on its key's object, while the key moves") {
   three_members all({.kind = GENERATE(api::callback, api::blocking), .has_handoff_map = true});
   const std::string key = all.key_of({"b", "c"});
+  std::atomic<std::size_t> count = 1;
   const std::jthread mover([&](const std::stop_token& stop) {
     for (bool drains = true; !stop.stop_requested(); drains = !drains) {
       drains ? all.b.cluster.drain() : all.b.cluster.serve();
-      std::this_thread::sleep_for(100ms);
+      // On a slow machine, moves without a call between them could keep the key moving forever.
+      for (const std::size_t next = count + 3; count < next && !stop.stop_requested();)
+        std::this_thread::sleep_for(100ms);
     }
   });
-  for (std::size_t count = 1; all.b.call_counts->stats().received < 5; ++count) {
+  for (; all.b.call_counts->stats().received < 5; ++count) {
     const reply counted = std::array{&all.a, &all.b, &all.c}[count % 3]->call("Write", key);
     REQUIRE(counted.status.error_message() == "");
-    REQUIRE(counted.response.text() == std::to_string(count));
+    REQUIRE(counted.response.text() == std::to_string(count.load()));
   }
   CHECK(all.a.call("Write", "").status.error_code() == grpc::INVALID_ARGUMENT);
 }

@@ -149,11 +149,12 @@ class handoff_driver final : public driver,
 
   /// The report of an earlier drain must not end the next one.
   void unsettle(std::optional<instant> leave_deadline) {
+    const base::unique_lock reporting(report_mutex_);
     box_->post([&](auto& pending) {
       pending.has_new_view = true;
       if (leave_deadline) pending.leave_deadline = leave_deadline;
-      extension_.report(*this, component_report{});
     });
+    extension_.report(*this, component_report{});
   }
 
   void add_metrics(std::vector<metric>& all) override {
@@ -275,9 +276,12 @@ class handoff_driver final : public driver,
           failure(errc::keys_lost, "the handoff map " + base::quoted(name_) + " lost " +
                                        in_objects(state.lost_in_drain));
     }
-    const base::unique_lock lock(box_->mutex);
+    const base::unique_lock reporting(report_mutex_);
+    base::unique_lock lock(box_->mutex);
     if (!box_->pending.was_declared_failed) objects_->open_until = machine_.open_until();
-    if (!box_->pending.has_new_view) extension_.report(*this, std::move(report));
+    if (box_->pending.has_new_view) return;
+    lock.unlock();  // A starting cluster holds its own mutex while it posts to the mailbox.
+    extension_.report(*this, std::move(report));
   }
 
   void log(const notice& event) {
@@ -313,6 +317,7 @@ class handoff_driver final : public driver,
   const std::shared_ptr<mailbox> box_ = std::make_shared<mailbox>();
   const std::shared_ptr<driven_store> objects_;
   std::atomic<bool> is_closed_{false};
+  base::mutex report_mutex_;  ///< Keeps an outdated report from replacing that of unsettle().
   mutable base::mutex counts_mutex_;
   counters counts_ LIFERING_GUARDED_BY(counts_mutex_);
 
