@@ -10,6 +10,7 @@
 
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
+#include "support/assertions/sanitized.hpp"
 #include "support/assertions/thrown_by.hpp"
 #include "support/members/log_recorder.hpp"
 
@@ -161,7 +162,7 @@ TEST_CASE("an idle object is removed, but not while it is locked") {
 
 TEST_CASE("no increment is lost while members join, drain, change their weights and leave") {
   members all;
-  all.segment_bits = GENERATE(4U, 18U);
+  all.segment_bits = GENERATE(4U, is_sanitized ? 12U : 18U);
   const handoff_map_options settings{.name = "texts", .service = GENERATE("", "limiter")};
   const std::vector group{&all.add("a", settings), &all.add("b", settings),
                           &all.add("c", settings)};
