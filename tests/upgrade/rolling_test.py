@@ -68,8 +68,8 @@ class Rollout(unittest.TestCase):
     maxDiff = None
 
     def setUp(self):
-        self.cleanup = self.enterContext(contextlib.ExitStack())
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.cleanup = self.enterContext(contextlib.ExitStack())
         self.members = [Member(self.directory) for _ in range(3)]
         self.open_calls, self.serving, self.lock = collections.Counter(), [], threading.Lock()
         self.counts = collections.Counter()  # Only one client uses a key, so it knows the key's count.
