@@ -6,7 +6,7 @@
 namespace lifering {
 namespace {
 
-using replica_span = std::span<const ring_node* const>;
+using ring_detail::node_span;
 
 /// Reads the replicas of one hash after another, without allocating.
 class replica_reader {
@@ -15,7 +15,7 @@ class replica_reader {
       : ring_(ring), storage_(std::min(n, ring.size())) {}
 
   /// The nodes are sorted by name, which is also the order of their addresses.
-  replica_span read(std::uint32_t hash) {
+  node_span read(std::uint32_t hash) {
     const auto nodes = std::span(storage_).first(ring_.owners_at(hash, storage_));
     std::ranges::sort(nodes);
     return nodes;
@@ -30,7 +30,7 @@ const std::string& name_of(const ring_node* node) {
   return node->name;
 }
 
-std::vector<std::string> names_of(replica_span nodes) {
+std::vector<std::string> names_of(node_span nodes) {
   std::vector<std::string> names(nodes.size());
   std::ranges::transform(nodes, names.begin(), name_of);
   return names;
@@ -49,8 +49,8 @@ std::vector<replica_range> diff_replicas(const ring_table& before, const ring_ta
   // Both lists end at the last hash.
   for (auto old = old_arcs.begin(), now = new_arcs.begin(); old != old_arcs.end();) {
     const std::uint32_t to = std::min(old->hash, now->hash);
-    const replica_span old_nodes = old_reader.read(to);
-    const replica_span new_nodes = new_reader.read(to);
+    const node_span old_nodes = old_reader.read(to);
+    const node_span new_nodes = new_reader.read(to);
     if (!std::ranges::equal(old_nodes, new_nodes, {}, name_of, name_of)) {
       const bool continues =
           !ranges.empty() && ranges.back().to + 1 == from &&
