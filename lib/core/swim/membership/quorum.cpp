@@ -22,15 +22,26 @@ bool quorum_tracker::is_met() const noexcept {
 
 bool quorum_tracker::on_ack(std::uint64_t sequence, member_index peer) {
   if (sequence != call_.sequence) return false;
-  on_response(peer);
+  on_response(peer, sequence);
   return true;
 }
 
-void quorum_tracker::on_response(member_index peer) {
+void quorum_tracker::on_response(member_index peer, std::uint64_t sequence) {
   unresponsive_.erase(peer);
-  if (!call_.sequence) return;
+  if (!call_.sequence || sequence < *call_.sequence) return;
   if (shared_.is_present(peer)) call_.responders.insert(peer);
-  if (suffice(call_.responders)) call_ = {};
+  if (suffice(call_.responders)) end_roll_call();
+}
+
+void quorum_tracker::end_roll_call() {
+  if (shared_.now() < call_.deadline || call_.is_repeated) {
+    call_ = {};
+    return;
+  }
+  // The responses may be old, or have waited in a paused peer's socket. So we ask once more before
+  // we take our keys back. Evidence: the scenario quorum-late-responses.
+  call_ = {shared_.next_sequence(), shared_.now() + shared_.probe_interval(), call_.deadline, true};
+  ping_peers(*call_.sequence);
 }
 
 void quorum_tracker::on_probe_failed(member_index peer) {
@@ -39,8 +50,11 @@ void quorum_tracker::on_probe_failed(member_index peer) {
 
 void quorum_tracker::on_new_peer() noexcept {
   constexpr int rounds = 4;
-  if (shared_.now() < call_.deadline)
+  if (shared_.now() < call_.deadline) {
     call_.deadline = std::max(call_.deadline, shared_.now() + rounds * shared_.probe_interval());
+  } else {
+    call_.next_round = std::min(call_.next_round, shared_.now() + shared_.probe_interval() / 5);
+  }
   if (shared_.now() < isolation_deadline_) isolation_deadline_ = base::never;
 }
 
@@ -75,6 +89,12 @@ void quorum_tracker::advance() {
 
 void quorum_tracker::advance_roll_call() {
   std::erase_if(unresponsive_, [this](member_index id) { return !shared_.is_present(id); });
+  // Gossip that refills our member list doesn't show that we can be heard, so a list that has
+  // become too short counts as a failed roll call. Evidence: the scenario
+  // quorum-refilled-by-gossip.
+  const bool lists_enough = shared_.seniority.is_established() && suffice(shared_.table.others());
+  if (std::exchange(listed_enough_, lists_enough) && !lists_enough)
+    call_ = {shared_.next_sequence(), shared_.now(), shared_.now()};
   // A peer that can't hear us still ends our suspicion with any update of its record, so it must
   // respond too. Evidence: the scenario quorum-peer-updates-itself.
   const bool has_suspicions = detector_.suspicions() > 0;
@@ -96,10 +116,7 @@ void quorum_tracker::advance_roll_call() {
                  std::max<base::duration>(2 * delay, shared_.timing.tolerated_outage)};
   } else if (call_.next_round <= shared_.now()) {
     call_.next_round = shared_.now() + shared_.probe_interval();
-    if (suffice(call_.responders)) {  // A responder may have gained a weight.
-      call_ = {};
-      return;
-    }
+    if (suffice(call_.responders)) return end_roll_call();  // A responder has gained a weight.
     if (shared_.now() < isolation_deadline_) ping_peers(*call_.sequence, call_.responders);
   }
 }

@@ -29,8 +29,8 @@ class quorum_tracker {
 
   /// Returns whether the ack is a response to our roll call.
   bool on_ack(std::uint64_t sequence, member_index peer);
-  /// This peer has responded to a roll call or a probe, on any path.
-  void on_response(member_index peer);
+  /// This peer has responded to the roll call or probe with this sequence number, on any path.
+  void on_response(member_index peer, std::uint64_t sequence);
   void on_probe_failed(member_index peer);
   /// A process has joined or returned. It gets time to respond before we conclude that we lack the
   /// quorum. Evidence: the scenario quorum-restored-late.
@@ -44,6 +44,7 @@ class quorum_tracker {
     std::optional<std::uint64_t> sequence;  ///< Empty while none of our probes has failed.
     base::time_point next_round = base::never;
     base::time_point deadline = base::never;  ///< From then on, we lack the quorum.
+    bool is_repeated = false;  ///< Enough peers have responded once, but after the deadline.
     std::set<member_index> responders{};
   };
 
@@ -52,11 +53,14 @@ class quorum_tracker {
   /// Also pings over TCP if a peer has recently responded only that way.
   void ping_peers(std::uint64_t sequence, const std::set<member_index>& except = {});
   void advance_roll_call();
+  /// Called when enough peers have responded.
+  void end_roll_call();
 
   shared_state& shared_;
   const failure_detector& detector_;
   stream_handler& streams_;
   roll_call call_;
+  bool listed_enough_ = false;  ///< Whether the member list sufficed at the last advance().
   std::set<member_index> unresponsive_;  ///< They have not responded since our probe failed.
   /// While we are isolated: from when on that means that we lack the quorum.
   base::time_point isolation_deadline_ = base::never;
