@@ -12,8 +12,9 @@ namespace lifering::base {
 /// Appends the lowest `size` bytes of the number, the most significant first.
 template <class Bytes>
 constexpr void append_big_endian(Bytes& to, std::uint64_t number, std::size_t size) {
-  while (size-- > 0)
-    to.push_back(static_cast<typename Bytes::value_type>(number >> (8 * size)));
+  to.resize(to.size() + size);  // That is faster than one push_back() for each byte.
+  for (auto byte = to.rbegin(); size-- > 0; number >>= 8)
+    *byte++ = static_cast<typename Bytes::value_type>(number);
 }
 
 /// Appends the lowest `size` bytes of the number, the least significant first.

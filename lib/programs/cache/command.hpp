@@ -2,7 +2,6 @@
 // which they travel between members.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <optional>
 #include <span>
@@ -185,10 +184,7 @@ using lifering::base::parse_number;
 
 template <class Number>
 void append_big_endian(std::string& bytes, Number value) {
-  std::array<char, sizeof value> digits{};  // One append is faster than one for each byte.
-  for (std::size_t i = 0; i < digits.size(); ++i)
-    digits[i] = static_cast<char>(static_cast<std::uint64_t>(value) >> 8 * (digits.size() - 1 - i));
-  bytes.append(digits.data(), digits.size());
+  lifering::base::append_big_endian(bytes, static_cast<std::uint64_t>(value), sizeof value);
 }
 
 /// Removes a big-endian number from the front of `bytes`. Returns 0 if `bytes` is too short.
