@@ -27,6 +27,12 @@ std::string failure_reason(const peer_confirmations& peers) {
   return base::name_list(peers.lagging) + " did not confirm the change";
 }
 
+health_report health_for_warning(context& shared) {
+  // An unresponsive member must not delay the change for long. We then use the earlier responses.
+  constexpr std::chrono::milliseconds max_wait{500};
+  return shared.health.latest_report(health_monitor::scope::sample, max_wait);
+}
+
 }  // namespace
 
 json health_fields(const health_report& health) {
@@ -44,10 +50,7 @@ json health_fields(const health_report& health) {
 
 void warn_of_outage(context& shared, const member& stopping, json& body) {
   warn_if_last_owner(shared.cluster, stopping, body);
-  // An unresponsive member must not delay the change for long. We then use the earlier responses.
-  constexpr std::chrono::milliseconds max_wait{500};
-  const std::string warning = quorum_warning(
-      shared.health.latest_report(health_monitor::scope::sample, max_wait), stopping.name);
+  const std::string warning = quorum_warning(health_for_warning(shared), stopping.name);
   if (warning.empty()) return;
   const std::string earlier = body.value("warning", "");
   body["warning"] = earlier + (earlier.empty() ? "" : "; ") + warning;
@@ -146,6 +149,9 @@ response post_phase(context& shared, const request& req) {
                      "invalid phase " + base::quoted(phase) + ": expected draining or serving");
   const member target = present_member(shared.cluster, req);
   const std::string epoch = std::to_string(target.epoch);
+  const bool is_below_quorum =
+      phase == "serving" && target.phase != member_phase::serving &&
+      std::ranges::count(health_for_warning(shared).below_quorum, name) > 0;
   const question command{topic::phase, phase + ' ' + epoch, {name}};
   const auto outcome =
       messenger(shared.cluster).query(command, query_timeout(shared.cluster, 1)).or_throw();
@@ -159,6 +165,10 @@ response post_phase(context& shared, const request& req) {
                      base::quoted(name) + " restarted before it received the command; try again");
   json body{{"name", name}, {"phase", phase}};
   if (phase == "draining") warn_of_outage(shared, target, body);
+  if (is_below_quorum) {
+    body["warning"] = base::quoted(name) + " is below its quorum; unless you had drained it, " +
+                      "it now serves without the missing members";
+  }
   return json_response(body);
 }
 

@@ -244,6 +244,14 @@ class Quorum(Case):
         a.post("/uncordon")
         self.assertEqual(a.metric("below_quorum"), 0)
 
+    def test_uncordoning_a_named_member_warns_only_if_it_is_below_its_quorum(self):
+        a, b, c = self.trio("--quorum", "3")
+        self.assertNotIn("warning", a.post("/phase?name=b&phase=serving"))
+        c.post("/leave")
+        self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a", "b"])
+        self.assertIn("now serves without the missing members", a.post("/phase?name=b&phase=serving")["warning"])
+        eventually(lambda: b.metric("below_quorum") == 0)
+
     def test_status_drain_and_leave_warn_if_no_member_can_be_spared(self):
         a, b, c = self.trio("--quorum", "2")
         self.assertNotIn("spared", a.get("/status")["summary"])
