@@ -106,7 +106,9 @@ void quorum_tracker::advance_roll_call() {
   // damped-and-needed-but-cannot-send.
   const bool is_needless =
       !has_suspicions && unresponsive_.empty() && shared_.now() < call_.deadline;
-  if (is_needless || !shared_.running()) {
+  // Peers ignore a process that waits for its name. Evidence: the scenario
+  // quorum-after-name-conflict.
+  if (is_needless || !shared_.running() || shared_.awaits_name()) {
     call_ = {};
   } else if (!call_.sequence && !unresponsive_.empty()) {
     // An ordinary failure is over before the first round.
