@@ -54,14 +54,12 @@ response post_drain_or_uncordon(context& shared, const request& req) {
     const auto state =
         is_kept_out ? distrust : "unhealthy, is leaving, or has not joined the cluster";
     // A script would retry after a 503, and its second request would override the wait.
-    return error_response(is_waiting ? 409 : 503, "failed to uncordon this member: it is " + state,
-                          body);
+    const auto* const start = is_waiting ? "this member is no longer drained, but it is "
+                                         : "failed to uncordon this member: it is ";
+    return error_response(is_waiting ? 409 : 503, start + state, body);
   }
-  if (phase == member_phase::serving && was_waiting) {
-    body["warning"] =
-        "this member now serves without the missing members; if it still lists any that are gone, "
-        "run lifering force-leave for each, or their keys have no owner";
-  }
+  if (phase == member_phase::serving && was_waiting)
+    body["warning"] = "this member " + std::string(serves_without_quorum);
   const std::string applied_but = "the change was applied, but ";
   if (!lagging.empty()) {
     const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());

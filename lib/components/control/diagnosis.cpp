@@ -270,8 +270,10 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
   // A member that is isolated or has lost its quorum has joined, and the health report says more.
-  const bool has_lost_quorum = evidence.self.phase != member_phase::joining &&
-                               std::ranges::count(evidence.health.below_quorum, inspected.name) > 0;
+  const bool has_lost_quorum =
+      evidence.self.phase != member_phase::joining &&
+      (std::ranges::count(evidence.health.below_quorum, inspected.name) > 0 ||
+       std::ranges::count(evidence.health.faults, "quorum", &fault::cause) > 0);
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty() || has_lost_quorum
               : evidence.member_with_name.has_value())
     return std::nullopt;
@@ -316,7 +318,12 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (each) findings.push_back(*each);
   const char* side = evidence.inspected.name == evidence.self.name ? "here" : "there";
   for (const fault& each : evidence.health.faults) {
-    if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
+    // A member that serves alone after an uncordon is named by no fault of the quorum.
+    const bool is_alone_without_quorum =
+        each.cause == "quorum" && side == std::string_view("here") &&
+        evidence.health.members.size() == 1 && evidence.health.below_quorum.empty();
+    if (std::ranges::count(each.members, evidence.inspected.name) == 0 && !is_alone_without_quorum)
+      continue;
     if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
                           target + " is a member, but queries to it time out. Check the process "

@@ -88,6 +88,11 @@ result<> await_confirmation(cluster& local, const std::string& name,
 /// The JSON fields that describe the cluster's health in the responses to /status and /overview.
 json health_fields(const health_report& found);
 
+/// Ends the warning in the response to an uncordon that overrides a member's quorum.
+inline constexpr std::string_view serves_without_quorum =
+    "now serves without the missing members; if it lists any as suspect, run lifering force-leave "
+    "for each, or their keys have no owner";
+
 /// Adds the field "warning" to the response to a drain if no other member can take over the keys,
 /// on the cluster ring or on one of the drained member's service rings.
 void warn_if_last_owner(const cluster& local, const member& drained, json& body);

@@ -166,8 +166,8 @@ response post_phase(context& shared, const request& req) {
   json body{{"name", name}, {"phase", phase}};
   if (phase == "draining") warn_of_outage(shared, target, body);
   if (is_below_quorum) {
-    body["warning"] = base::quoted(name) + " is below its quorum; unless you had drained it, " +
-                      "it now serves without the missing members";
+    body["warning"] = base::quoted(name) + " is below its quorum; unless you had drained it, it " +
+                      std::string(serves_without_quorum);
   }
   return json_response(body);
 }

@@ -127,7 +127,9 @@ class Health(Case):
         self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a", "b"])
         eventually(lambda: b.fetch("GET", "/ready")[0] == 503)
         b.post("/drain")
-        self.assertEqual(b.fetch("POST", "/uncordon")[0], 409)  # It undoes the drain, and must not be retried blindly.
+        status, body = b.fetch("POST", "/uncordon")[:2]
+        self.assertEqual(status, 409)  # It undoes the drain, and must not be retried blindly.
+        self.assertIn("is no longer drained, but", body)
         for each in a, b:
             self.assertIn("serves without the missing members", each.post("/uncordon")["warning"])
         self.check_health(a, "only 2 of the 3 members")
@@ -243,6 +245,15 @@ class Quorum(Case):
         eventually(lambda: a.metric("below_quorum") == 1)
         a.post("/uncordon")
         self.assertEqual(a.metric("below_quorum"), 0)
+
+    def test_a_lone_member_names_its_quorum_before_and_after_an_uncordon(self):
+        a, b, c = self.trio("--quorum", "2")
+        for each in b, c:
+            each.post("/leave")
+        self.check_summary(a, r'Unhealthy .* Not serving: "a" \(no quorum\)\.')
+        a.post("/uncordon")
+        self.check_summary(a, "Unhealthy .* serves without its quorum, because it was uncordoned.")
+        eventually(lambda: [each["cause"] for each in a.why("a")["findings"]] == ["alone", "quorum"])
 
     def test_uncordoning_a_named_member_warns_only_if_it_is_below_its_quorum(self):
         a, b, c = self.trio("--quorum", "3")
