@@ -205,9 +205,12 @@ TEST_CASE("new keys free the expired objects without a ring event") {
   int_map map(settled_member(), {.expiry = 50ms, .capacity = GENERATE(2000U, 200'000U)});
   for (int i = 0; i < 1000; ++i)
     hits(map, std::to_string(i));
-  std::this_thread::sleep_for(70ms);
-  for (int i = 0; i < 1000; ++i)
-    map.lock("never loaded")->commit();
+  // The sweep pauses after each turn, and may have been in the middle of the first one.
+  for (int turn = 0; turn < 2; ++turn) {
+    std::this_thread::sleep_for(70ms);
+    for (int i = 0; i < 1000; ++i)
+      map.lock("never loaded")->commit();
+  }
   CHECK(map.stats().entries < 100);
 }
 
