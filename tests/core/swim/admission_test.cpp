@@ -201,7 +201,7 @@ TEST_CASE("a failed member that rejoins over a stream must first ack a ping at i
           "[swim]") {
   const bool moved = GENERATE(false, true);
   quiet_fixture tested;
-  tested.receive(1, tested.failed(2, 1, 3));
+  tested.fail(2, 1);
   REQUIRE(tested.state(2) == member_state::failed);
   record_fields process = fields_of(*tested.record_of(2));
   process.incarnation = 2;

@@ -68,7 +68,7 @@ TEST_CASE("a rejected member follows the cluster's view, and joins once its addr
 TEST_CASE("the ack to a ping from a failed member tells the sender that it is no longer a member",
           "[swim][connectivity]") {
   fixture tested(3);
-  tested.receive(1, tested.failed(3, 1, 3));
+  tested.fail(3, 1);
   for (const std::size_t by : {std::size_t{2}, std::size_t{3}}) {
     tested.datagrams.clear();
     tested.ping_machine(by, 9);

@@ -52,11 +52,15 @@ TEST_CASE(
 
 TEST_CASE("a failure with too few accusers counts only as a suspicion", "[swim][hostile]") {
   fixture tested(9, paper_settings());
-  tested.receive(1, tested.failed(9, 1, 2));
-  CHECK(tested.state(9) == member_state::suspect);
+  tested.unresponsive.insert(9);
+  for (int reports = 0; reports < 2; ++reports) {
+    tested.receive(1, tested.failed(9, 1, 2));
+    CHECK(tested.state(9) == member_state::suspect);
+    tested.run_for(1s);
+  }
   CHECK(tested.count(event_kind::failed) == 0);
-  tested.receive(1, tested.failed(8, 1, 3));
-  CHECK(tested.state(8) == member_state::failed);
+  tested.receive(1, tested.failed(9, 1, 3));
+  CHECK(tested.state(9) == member_state::failed);
 }
 
 TEST_CASE("updates that exceed the maximum incarnation are dropped and counted",
@@ -313,7 +317,7 @@ TEST_CASE(
 
 TEST_CASE("delayed duplicates of old updates have no effect, in any order", "[swim][hostile]") {
   fixture tested(9, paper_settings());
-  tested.receive(1, tested.failed(9, 1, 9, 1));
+  tested.fail(9, 1);
   // each update increases the recorded incarnation
   tested.receive(1, tested.failed(9, 1, 9, 10));
   const std::size_t events = tested.events.size();

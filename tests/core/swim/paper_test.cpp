@@ -284,7 +284,7 @@ TEST_CASE("SWIM 4.2 (we differ): an alive update with a higher incarnation overr
           "[swim][paper]") {
   // In the paper a failure is final. Ours must heal after partitions.
   fixture tested(9, only_swim());
-  tested.receive(1, tested.failed(9, 1, 3, 4));
+  tested.fail(9, 1, 4);
   tested.receive(1, tested.alive(9, 4));
   tested.receive(1, tested.suspect(9, 1, 4));
   CHECK(tested.state(9) == member_state::failed);

@@ -176,7 +176,7 @@ TEST_CASE(
     "a failed member that sends an alive update rejoins only after it acks a ping at its address",
     "[swim]") {
   fixture tested(9);
-  tested.receive(1, tested.failed(5, 1, 3));
+  tested.fail(5, 1);
   REQUIRE(tested.state(5) == member_state::failed);
   tested.unresponsive.insert(5);
   tested.receive(5, tested.alive(5, 2));
@@ -242,8 +242,7 @@ TEST_CASE("in a large cluster, about eight members probe a new suspect immediate
 TEST_CASE("a failure is gossiped within milliseconds, not at the next gossip round", "[swim]") {
   fixture tested(9);
   tested.run_for(1500ms);
-  tested.datagrams.clear();
-  tested.receive(1, tested.failed(9, 1, 3));
+  tested.fail(9, 1);
   tested.run_for(5ms);
   std::erase_if(tested.datagrams, [&](const auto& each) { return tested.peer_at(each.to) == 9; });
   CHECK(tested.mentions(9, update_kind::failed) == 3);  // gossip_peers

@@ -26,7 +26,7 @@ packet view(const fixture& tested, std::size_t peer, std::uint64_t incarnation,
 TEST_CASE("a view that lists a failed member with a higher incarnation does not revive it",
           "[swim]") {
   fixture tested(9);
-  tested.receive(1, tested.failed(9, 1, 9));
+  tested.fail(9, 1);
   tested.events.clear();
   tested.receive(1, view(tested, 9, 2, member_state::failed));
   CHECK(tested.state(9) == member_state::failed);
@@ -53,7 +53,7 @@ TEST_CASE(
 
 TEST_CASE("a view that lists a failed member as left causes no joined event", "[swim]") {
   fixture tested(9);
-  tested.receive(1, tested.failed(9, 1, 9));
+  tested.fail(9, 1);
   tested.events.clear();
   tested.receive(1, view(tested, 9, 2, member_state::left));
   CHECK(tested.state(9) == member_state::left);

@@ -137,6 +137,15 @@ void fixture::drain_gossip(std::size_t peer) {
   }
 }
 
+void fixture::fail(std::size_t peer, std::size_t by, std::uint64_t incarnation) {
+  const bool was_responsive = unresponsive.insert(peer).second;
+  receive(by, suspect(peer, by, incarnation));
+  run_for(machine.settings().timing.probe_interval);
+  receive(by, failed(peer, by, 3, incarnation));
+  LIFERING_CHECK(state(peer) == member_state::failed);
+  if (was_responsive) unresponsive.erase(peer);
+}
+
 void fixture::send_ack(std::size_t peer, std::uint64_t sequence) {
   if (unresponsive.count(peer) != 0) return;
   if (acks_indirectly.contains(peer)) peer = 1;

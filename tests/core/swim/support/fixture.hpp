@@ -77,6 +77,8 @@ class fixture {
   sent next_ping();
   /// Lets a peer ping the tested member until its acks have drained the gossip queue.
   void drain_gossip(std::size_t peer);
+  /// Lets `by` suspect a peer that is silent for one probe interval, and then report its failure.
+  void fail(std::size_t peer, std::size_t by, std::uint64_t incarnation = 1);
 
   static std::string name(std::size_t peer) { return "m" + std::to_string(peer); }
   const record_ptr& record_of(std::size_t peer) const { return records_[peer]; }
