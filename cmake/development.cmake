@@ -32,15 +32,8 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   target_compile_options(lifering_development INTERFACE -Wshadow=local)
 endif()
 
-# g++ 12 sees overlaps inside std::string that can't be (GCC bug 105651), and with -O1 a free() of what our own operator
-# new in some tests took from malloc().
-if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
-  target_compile_options(lifering_development INTERFACE -Wno-restrict -Wno-mismatched-new-delete)
-  # With -Og, as in the short run and the demo, it also takes each new std::stop_source for uninitialized.
-  if(CMAKE_CXX_FLAGS_DEBUG STREQUAL "-Og")
-    target_compile_options(lifering_development INTERFACE -Wno-maybe-uninitialized)
-  endif()
-endif()
+# The macros of Catch2 and Google Benchmark use __COUNTER__.
+target_compile_options(lifering_development INTERFACE $<$<CXX_COMPILER_ID:Clang>:-Wno-c2y-extensions>)
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Debug, Release, RelWithDebInfo or MinSizeRel" FORCE)

@@ -2,7 +2,7 @@
 #
 # A target that the project has made already is always taken first, because a program can have only one copy of each
 # library. Each function defines an imported target if it succeeds, and nothing otherwise.
-cmake_policy(VERSION 3.16...3.22)
+cmake_policy(VERSION 4.4)
 
 # lifering_take_target(<name> <target>...): makes lifering::<name> stand for the first of these targets that exists.
 function(lifering_take_target name)

@@ -5,7 +5,6 @@ set(LIFERING_INCLUDE_ROOTS ${PROJECT_SOURCE_DIR}/lib/core ${PROJECT_SOURCE_DIR}/
 
 # What every layer is compiled with: all our headers on the include path, and all that isn't marked hidden.
 add_library(lifering_usage INTERFACE)
-target_compile_features(lifering_usage INTERFACE cxx_std_20)
 target_include_directories(lifering_usage INTERFACE ${PROJECT_SOURCE_DIR}/include ${LIFERING_INCLUDE_ROOTS})
 target_compile_definitions(lifering_usage INTERFACE $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
 
@@ -178,9 +177,9 @@ function(lifering_grpc_service target proto)
       --cpp_out=${out} --grpc_cpp_out=${out} --plugin=protoc-gen-grpc_cpp=${LIFERING_GRPC_CPP_PLUGIN} ${ARGN}
     DEPENDS ${proto})
   add_library(${target} OBJECT ${out}/${name}.pb.cc ${out}/${name}.grpc.pb.cc)
-  target_compile_features(${target} PUBLIC cxx_std_20)
   target_include_directories(${target} SYSTEM PUBLIC ${out})
   target_link_libraries(${target} PUBLIC PkgConfig::lifering_grpcpp)
   # An installed gRPC is built without assertions and AddressSanitizer. Both would change its classes and those of Abseil.
   target_compile_definitions(${target} PUBLIC GRPC_ASAN_SUPPRESSED NDEBUG)
+  target_compile_options(${target} PUBLIC -Wno-cpp)  # Debian 12's Abseil includes <ciso646>, which has a #warning.
 endfunction()

@@ -23,8 +23,8 @@ build=("${core[@]}" libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-
 build+=('libcurl4-openssl-dev|libcurl4-gnutls-dev')
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
-  clang-tidy flake8 git mypy shellcheck
-  chromium clang clang-format curl libbenchmark-dev libclang-rt-dev prometheus spin
+  clang-tidy-22 flake8 git mypy shellcheck
+  chromium clang-22 clang-format curl libbenchmark-dev libclang-rt-22-dev prometheus spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua lua5.3 lua5.4 'luajit2|luajit' wrk
   doxygen doxygen-awesome-css
@@ -32,9 +32,9 @@ all=(
   libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
   firefox-esr python3-websocket python3-yaml
 )
-packaging=(ccache dpkg-dev file libboost-dev libpq-dev)
+packaging=(ca-certificates ccache dpkg-dev file libboost-dev libpq-dev)
 release=(
-  buildah clang-tidy curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
+  buildah clang-22 clang-tidy-22 curl debootstrap g++-aarch64-linux-gnu iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml qemu-user
 )
 # Docker's containerd.io contains runc too. Installing Debian's packages would remove it.
 kubernetes=(

@@ -143,7 +143,7 @@ function(lifering_add_test name)
   endforeach()
 endfunction()
 
-# Adds the target headers_alone, which compiles each public header by itself, without exceptions and RTTI, and with Qt's macros.
+# Adds the target headers_alone, which compiles each public header by itself as C++20, without exceptions and RTTI, and with Qt's macros.
 function(lifering_check_headers)
   file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/*.hpp)
   list(FILTER headers EXCLUDE REGEX "flags[.]hpp$")  # They throw, and only our own programs include them.
@@ -154,11 +154,10 @@ function(lifering_check_headers)
     target_sources(headers_alone PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/${header}.cpp)
   endforeach()
   target_include_directories(headers_alone PRIVATE ${PROJECT_SOURCE_DIR}/include)
-  target_compile_features(headers_alone PRIVATE cxx_std_20)
   target_compile_options(headers_alone PRIVATE -fno-exceptions -fno-rtti -O0 -g0)
   target_compile_definitions(headers_alone PRIVATE ASIO_NO_EXCEPTIONS ASIO_NO_TYPEID slots= signals=public)
   target_link_libraries(headers_alone PRIVATE lifering::asio lifering_development)
-  set_target_properties(headers_alone PROPERTIES CXX_EXTENSIONS OFF UNITY_BUILD OFF)
+  set_target_properties(headers_alone PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF UNITY_BUILD OFF)
   if(LIFERING_SANITIZE)
     add_dependencies(release_tests headers_alone)
   else()

@@ -26,7 +26,7 @@ elseif(NOT LIFERING_SANITIZE)
   find_package(SQLite3 QUIET)
   if(SQLite3_FOUND)
     lifering_program(replicated_store SOURCES services/replicated_store/replicated_store.cpp
-      LINKS lifering::control PkgConfig::lifering_httplib SQLite::SQLite3)
+      LINKS lifering::control PkgConfig::lifering_httplib SQLite3::SQLite3)
     target_include_directories(replicated_store PRIVATE services)
   else()
     message(STATUS "Skipping example replicated_store: requires SQLite")

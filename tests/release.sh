@@ -13,7 +13,9 @@
 #   kubernetes  The manifests on a real cluster, with the images that the previous step built last, or with stand-ins if there are none.
 #   readme      The README's two commands on a fresh Debian 13.
 #   recipes     Programs built through Conan, vcpkg and Bazel.
-#   oldest      The short tests with the oldest supported versions. This step, `kubernetes` and `recipes` need micromamba.
+#   oldest      The short tests with the oldest supported versions.
+#
+# All steps from `images` on need micromamba.
 #
 # It leaves the images lifering:dev and shop:dev in buildah's storage, and the packages in build/packages. They are built on a
 # Debian 12 that debootstrap makes, or on the image that LIFERING_BASE names.
@@ -46,7 +48,8 @@ new_container() {
 
 # build_image NAME CONTAINERFILE [argument of buildah...]
 build_image() {
-  buildah build --layers --pull-never --build-arg "BASE=$base" --build-arg WERROR=ON --tag "$1" --file "$2" "${@:3}" .
+  buildah build --layers --pull-never --build-arg "BASE=$base" --build-arg MICROMAMBA=lifering-micromamba --build-arg WERROR=ON \
+    --tag "$1" --file "$2" "${@:3}" .
 }
 
 has_image() { buildah inspect --type image "$1" &>/dev/null; }
@@ -79,6 +82,9 @@ step_images() {
   fi
 
   heading "The images"
+  new_container scratch
+  install -D "$(command -v micromamba)" "$files/bin/micromamba"
+  buildah commit "$container" lifering-micromamba
   build_image lifering:dev examples/deploy/Containerfile
   build_image shop:dev examples/services/shop/Containerfile
 
@@ -86,12 +92,13 @@ step_images() {
   build_image lifering-build examples/deploy/Containerfile --target build
   new_container lifering-build
   rm -rf build/packages && mkdir -p build/packages
-  cp "$files"/src/build/release/*.deb build/packages
+  cp "$files"/src/build/package/*.deb build/packages
 
   heading "The packages in a clean system"
   new_container "$base"
   mkdir "$files/lifering"
-  cp -r build/packages examples tests "$files/lifering"
+  cp -r build/packages cmake/install-toolchain.sh examples tests "$files/lifering"
+  install "$(command -v micromamba)" "$files/usr/local/bin"
   buildah run --cap-add CAP_SYS_ADMIN,CAP_NET_ADMIN "$container" bash /lifering/tests/operations/packages_test.sh
 
   heading "The manifests' pods, from the images"
@@ -122,11 +129,13 @@ step_kubernetes() {
 
 step_readme() {
   heading "The README's commands on Debian 13"
-  debootstrap --variant=minbase trixie "$scratch/debian-13"
+  debootstrap --variant=minbase --include=ca-certificates trixie "$scratch/debian-13"
   cp /etc/resolv.conf /etc/hosts "$scratch/debian-13/etc"
   copy_sources "$scratch/debian-13/lifering"
+  install "$(command -v micromamba)" "$scratch/debian-13/usr/local/bin"
   unshare --mount bash -ec 'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev"
-    chroot "$0" env PATH=/usr/sbin:/usr/bin bash -ec "cd /lifering; bash examples/demo.sh; bash tests/run.sh"' "$scratch/debian-13"
+    chroot "$0" env PATH=/usr/local/bin:/usr/sbin:/usr/bin bash -ec "cd /lifering
+      bash cmake/install-toolchain.sh; bash examples/demo.sh; bash tests/run.sh"' "$scratch/debian-13"
 }
 
 step_recipes() {

@@ -39,7 +39,7 @@ run_tests() {
   mkdir -p build/tests
   printf 'subdirs("%s")\n' "${trees[@]/#/$root/build/}" >build/tests/CTestTestfile.cmake
 
-  # ThreadSanitizer of g++ 12 can't map its shadow where the kernel spreads addresses wide, so they aren't randomised.
+  # ThreadSanitizer may fail to map its shadow where the kernel spreads addresses wide, so they aren't randomised.
   if setarch -R true 2>/dev/null; then
     runner=(setarch -R)
   fi

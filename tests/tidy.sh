@@ -9,7 +9,7 @@ cmake --preset clang -B build/tidy -D LIFERING_BUILD_TESTS=OFF -D LIFERING_BUILD
 mapfile -t generated < <(ninja -C build/tidy -t targets all | sed -n 's/^\(lib[^:]*\): CUSTOM_COMMAND$/\1/p' | grep -v '[.]util$')
 ninja -C build/tidy "${generated[@]}"
 
-tidy=(clang-tidy --quiet --config-file "$PWD/.clang-tidy")
+tidy=(clang-tidy-22 --quiet --config-file "$PWD/.clang-tidy")
 echo 'int control(int x) { return x == x; }' >build/tidy/control.cpp
 if "${tidy[@]}" build/tidy/control.cpp -- &>/dev/null; then
   echo "clang-tidy accepts a planted bug." >&2

@@ -30,9 +30,12 @@ jobs:
       image: ${{ matrix.system }}
       options: --privileged --init
     steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash cmake/install-toolchain.sh
       - run: bash examples/demo.sh
       - run: bash tests/run.sh
 
@@ -44,9 +47,12 @@ jobs:
       image: debian:12
       options: --privileged --init
     steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash cmake/install-toolchain.sh
       - run: bash tests/run.sh sanitized
 
   all:
@@ -71,7 +77,8 @@ jobs:
           path: /ccache
           key: ccache-${{ github.sha }}
           restore-keys: ccache-
-      # Without micromamba, the tests that need kube-apiserver, actionlint or other versions of the tools are reported as skipped.
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash cmake/install-toolchain.sh
       - run: bash tests/run.sh all
 
   release:
@@ -91,6 +98,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # The upgrade test builds the first release.
       - uses: mamba-org/setup-micromamba@v2
+      - run: bash cmake/install-toolchain.sh
       - run: bash tests/release.sh
       - uses: actions/upload-artifact@v4
         with:

@@ -8,7 +8,7 @@ load("@rules_cc//cc:cc_library.bzl", "cc_library")
 
 # The user's flags reach our sources too. cmake/functions.cmake and cmake/development.cmake explain why these are overridden.
 _FLAGS = [
-    "-std=c++20",
+    "-std=c++23",
     "-w",
     "-fexceptions",
     "-frtti",

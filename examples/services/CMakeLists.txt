@@ -16,5 +16,5 @@ add_service(shop shop/shop.cpp lifering::cache lifering::balancer PostgreSQL::Po
 
 find_package(SQLite3)
 if(SQLite3_FOUND)
-  add_service(replicated_store replicated_store/replicated_store.cpp SQLite::SQLite3)
+  add_service(replicated_store replicated_store/replicated_store.cpp SQLite3::SQLite3)
 endif()

@@ -8,7 +8,7 @@
 set -euo pipefail
 
 since=$1 build=$2
-for program in git clang-tidy flake8 mypy shellcheck; do
+for program in git clang-tidy-22 flake8 mypy shellcheck; do
   command -v "$program" >/dev/null || { echo "SKIPPED: $program is not installed."; exit 77; }
 done
 git cat-file -e "$since^{commit}" || { echo "SKIPPED: this copy lacks the commit $since; fetch the whole history."; exit 77; }
@@ -36,7 +36,7 @@ lint() {
 
 # Templates are checked where they are instantiated, so the filter admits the new headers, and no others.
 new_code="(^|/)($(IFS='|' && echo "${cpp[*]}"))\$"
-lint "${cpp[@]}" -- clang-tidy --quiet -p "$build" --header-filter="$new_code" --extra-arg=-Wno-everything
+lint "${cpp[@]}" -- clang-tidy-22 --quiet -p "$build" --header-filter="$new_code" --extra-arg=-Wno-everything
 # Tests extend sys.path before they import their helpers, which E402 forbids. W503 and W504 contradict each other.
 lint "${python[@]}" -- flake8 --max-line-length=140 --ignore=E402,W503,W504
 lint "${typed[@]}" -- mypy --strict --cache-dir=/dev/null

@@ -7,7 +7,7 @@ trap 'rm -rf "$scratch"' EXIT
 mkdir -p "$scratch"/tree/{examples,lib,tests}
 cd "$scratch/tree"
 cp "$here/../../.clang-tidy" .
-echo "[{\"directory\": \"$PWD\", \"file\": \"lib/old.cpp\", \"command\": \"c++ -std=c++20 -c lib/old.cpp\"}]" >../compile_commands.json
+echo "[{\"directory\": \"$PWD\", \"file\": \"lib/old.cpp\", \"command\": \"c++ -std=c++23 -c lib/old.cpp\"}]" >../compile_commands.json
 
 redundant='inline int same(int x) { return x == x; }'
 unused='import os'

@@ -14,10 +14,11 @@ done
 test -f /usr/share/lifering/deploy/alerts.yml
 test -f /usr/share/lifering/proxies/lifering/haproxy.lua
 
-install /lifering/packages/liblifering-dev_*.deb g++ cmake make pkg-config
+install /lifering/packages/liblifering-dev_*.deb ca-certificates g++ make pkg-config
+bash /lifering/install-toolchain.sh
 mkdir /components && cd /components
 cat >CMakeLists.txt <<'END'
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(components LANGUAGES CXX)
 set(components balancer cache client compat control etcd kubernetes ownership postgres testing)
 find_package(lifering REQUIRED COMPONENTS ${components})

@@ -11,7 +11,7 @@ mkdir -p "$1"
 work=$(realpath "$1")
 target=$work/target
 
-# The target's libraries are unpacked, not installed. The cross compiler brings its own C library.
+# The target's libraries are unpacked, not installed. Clang takes the C and C++ libraries from g++-aarch64-linux-gnu.
 if [[ ! -d $target ]]; then
   mkdir -p "$work"/apt/{lists/partial,cache}
   get=(apt-get -qq -o APT::Architecture=arm64 -o APT::Architectures=arm64 -o Acquire::Languages=none -o APT::Sandbox::User=root
@@ -27,7 +27,8 @@ fi
 cat >"$work/arm.cmake" <<END
 set(CMAKE_SYSTEM_NAME Linux)
 set(CMAKE_SYSTEM_PROCESSOR aarch64)
-set(CMAKE_CXX_COMPILER aarch64-linux-gnu-g++)
+set(CMAKE_CXX_COMPILER clang++-22)
+set(CMAKE_CXX_COMPILER_TARGET aarch64-linux-gnu)
 set(CMAKE_FIND_ROOT_PATH $target)
 foreach(kind PACKAGE INCLUDE LIBRARY)
   set(CMAKE_FIND_ROOT_PATH_MODE_\${kind} ONLY)

@@ -2,7 +2,7 @@
 # that the check must report. An empty last column means that the check must pass.
 #
 #   cmake -D CHECK=<check_includes.cmake> -D SCRATCH=<directory> -P check_includes_test.cmake
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 set(rows
   "include/lifering/ring.hpp              | <vector>                | "

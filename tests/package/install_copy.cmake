@@ -3,7 +3,7 @@
 #
 #   cmake -D SOURCE=<source tree> -D BUILD=<build tree> -D SCRATCH=<directory> [-D OPTIONS=<cmake arguments>]
 #     -P install_copy.cmake
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 file(REMOVE_RECURSE ${SCRATCH})
 if(OPTIONS)

@@ -8,7 +8,7 @@ prefix=$1 work=$2 header=google/protobuf/stubs/common.h
 rm -rf "$work"
 mkdir -p "$work/include/${header%/*}"
 cat >"$work/CMakeLists.txt" <<'END'
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(service LANGUAGES CXX)
 add_library(libprotobuf INTERFACE)
 target_include_directories(libprotobuf INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)

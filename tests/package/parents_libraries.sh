@@ -9,7 +9,7 @@ rm -rf "$work"
 mkdir -p "$work"
 
 cat >"$work/CMakeLists.txt" <<'END'
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(parent LANGUAGES CXX)
 set(CMAKE_FIND_ROOT_PATH ${PROJECT_BINARY_DIR}/nothing)
 foreach(kind PACKAGE INCLUDE LIBRARY PROGRAM)

@@ -25,7 +25,7 @@ skip() {
 # build_with_cmake ARGUMENT...
 build_with_cmake() {
   cat >CMakeLists.txt <<END
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(service LANGUAGES CXX)
 find_package(lifering CONFIG REQUIRED COMPONENTS balancer grpc testing ${components[*]})
 add_executable(service all_components.cpp)

@@ -18,9 +18,9 @@ skip() {
   exit 77
 }
 
-# Those of Ubuntu 22.04. It has glibc 2.35, binutils 2.38, CLI11 2.1 and toml11 3.7.0, for which the nearest versions stand in.
+# The libraries are those of Ubuntu 22.04. It has glibc 2.35, CLI11 2.1 and toml11 3.7.0, for which the nearest versions stand in.
 oldest=(
-  gxx_impl_linux-64=11.4 sysroot_linux-64=2.34 binutils_impl_linux-64=2.40 cmake=3.22 ninja=1.10
+  gxx_impl_linux-64=16 sysroot_linux-64=2.34 cmake=4.4 ninja=1.10
   boost-cpp=1.74 c-ares=1.18 catch2=2.13.8 cli11=2.3.1 gmp libmicrohttpd=0.9.75 libprotobuf=3.12 libsodium=1.0.18 nlohmann_json=3.10.5
   spdlog=1.9 xxhash=0.8.1
 )

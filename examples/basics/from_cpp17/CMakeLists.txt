@@ -1,5 +1,5 @@
 # Copy this file for a C++17 project that uses an installed lifering.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(from_cpp17 LANGUAGES CXX)
 set(CMAKE_CXX_STANDARD 17)
 

@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(greeter LANGUAGES CXX)
 
 if(NOT CMAKE_BUILD_TYPE)

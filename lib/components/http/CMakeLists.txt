@@ -11,11 +11,4 @@ set_source_files_properties(wire/parser.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSIO
 # Older versions of Asio don't know that Clang has standard coroutines.
 target_compile_definitions(lifering_http PRIVATE ASIO_HAS_CO_AWAIT ASIO_HAS_STD_COROUTINE)
 
-# Clang 14 can't compile a coroutine with this check of UndefinedBehaviorSanitizer. A linked target's options come last.
-if(CMAKE_CXX_COMPILER_ID STREQUAL Clang AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15)
-  add_library(lifering_coroutines INTERFACE)
-  target_compile_options(lifering_coroutines INTERFACE -fno-sanitize=function)
-  target_link_libraries(lifering_http PRIVATE lifering_coroutines)
-endif()
-
 lifering_companion(http LINKS lifering::sodium)

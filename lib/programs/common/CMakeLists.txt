@@ -5,7 +5,6 @@ add_library(lifering_command_line STATIC command_line.cpp settings_file.cpp)
 if(BUILD_SHARED_LIBS)
   target_sources(lifering_command_line PRIVATE $<TARGET_OBJECTS:lifering_base_helpers>)
 endif()
-target_compile_features(lifering_command_line PUBLIC cxx_std_20)
 target_include_directories(lifering_command_line PUBLIC .. ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/lib/core)
 target_link_libraries(lifering_command_line PRIVATE CLI11::CLI11 lifering::toml11 lifering_development)
 # Optimising CLI11 and toml11 takes several times as long as compiling them, and they run only once, at the start.

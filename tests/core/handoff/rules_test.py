@@ -78,7 +78,7 @@ def main(copy):
         return 77
     sources = shutil.copytree(ROOT / "lib/core/handoff", copy / "handoff")
     includes = [copy, ROOT / "lib/core", ROOT / "include", ROOT / "tests", BUILD / "lib/core/handoff/generated"]
-    compiler = [os.environ.get("CXX", "c++"), "-std=c++20", "-O1", "-w", *(f"-I{each}" for each in includes)]
+    compiler = [os.environ.get("CXX", "c++"), "-std=c++23", "-O1", "-w", *(f"-I{each}" for each in includes)]
     libraries = subprocess.check_output(["pkg-config", "--libs", "protobuf-lite", "spdlog"], text=True).split()
 
     def compile_file(path):

@@ -38,7 +38,7 @@ cache=()
 if command -v ccache >/dev/null; then
   cache=(ccache)
 fi
-flags=(-std=c++20 -g0 -Wall -Wextra -Wpedantic -Wconversion -Wsign-conversion -Werror -Wno-mismatched-new-delete
+flags=(-std=c++23 -g0 -Wall -Wextra -Wpedantic -Wconversion -Wsign-conversion -Werror -Wno-mismatched-new-delete
   -I"$root/include" -I"$root"/{lib/core,lib/components,tests,tests/core} -isystem "$work/include"
   "-DLIFERING_RING_ORACLES=\"$root/tests/core/ring/oracles\"")
 if [[ $arch == i686 ]]; then

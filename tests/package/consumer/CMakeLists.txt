@@ -1,5 +1,5 @@
 # A user's project, as examples/guide/building.md shows it.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES CXX)
 
 if(DEFINED LIFERING_SOURCE)
