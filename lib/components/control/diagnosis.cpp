@@ -272,8 +272,8 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   // A member that is isolated or has lost its quorum has joined, and the health report says more.
   const bool has_lost_quorum =
       evidence.self.phase != member_phase::joining &&
-      (std::ranges::count(evidence.health.below_quorum, inspected.name) > 0 ||
-       std::ranges::count(evidence.health.faults, "quorum", &fault::cause) > 0);
+      (std::ranges::contains(evidence.health.below_quorum, inspected.name) ||
+       std::ranges::contains(evidence.health.faults, "quorum", &fault::cause));
   if (is_self ? evidence.is_joined || !evidence.isolation_advice.empty() || has_lost_quorum
               : evidence.member_with_name.has_value())
     return std::nullopt;
@@ -322,7 +322,7 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     const bool is_alone_without_quorum =
         each.cause == "quorum" && side == std::string_view("here") &&
         evidence.health.members.size() == 1 && evidence.health.below_quorum.empty();
-    if (std::ranges::count(each.members, evidence.inspected.name) == 0 && !is_alone_without_quorum)
+    if (!std::ranges::contains(each.members, evidence.inspected.name) && !is_alone_without_quorum)
       continue;
     if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
@@ -358,7 +358,7 @@ reachability reachability_of(const inspection& inspected) {
 
 finding healthy_finding(const process_evidence& evidence, const ring_table& ring) {
   const member subject = evidence.member_with_name.value_or(evidence.self);
-  const bool is_unheard = std::ranges::count(evidence.health.unheard, subject.name) > 0;
+  const bool is_unheard = std::ranges::contains(evidence.health.unheard, subject.name);
   std::string text =
       describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
       std::string(to_string(subject.phase)) + " member. " + protocol_name(evidence, "UDP and TCP") +
@@ -367,7 +367,7 @@ finding healthy_finding(const process_evidence& evidence, const ring_table& ring
   if (is_unheard) text += " The member has not reported its health.";
   // Our ring says nothing about the subject's keys while we lack the quorum.
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0 &&
-      std::ranges::count(evidence.health.below_quorum, evidence.self.name) == 0)
+      !std::ranges::contains(evidence.health.below_quorum, evidence.self.name))
     text += " The member owns no keys, because " + reason_for_no_keys(subject) + '.';
   if (!evidence.health.faults.empty())
     text += " However, the cluster is unhealthy: " + evidence.health.faults.front().text + '.';

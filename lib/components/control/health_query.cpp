@@ -28,7 +28,7 @@ std::vector<endpoint> failing_configured_seeds(const cluster& local) {
   std::vector<endpoint> found;
   for (const auto& [seed, addresses] : configured_seeds(local)) {
     for (const endpoint& address : addresses)
-      if (std::ranges::count(failing, address) > 0) found.push_back(address);
+      if (std::ranges::contains(failing, address)) found.push_back(address);
   }
   return found;
 }
@@ -53,7 +53,7 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
       local.members().size() > 1 ? failing_configured_seeds(local) : std::vector<endpoint>();
   std::vector<endpoint> suspects;
   const auto add = [&suspects](const endpoint& address) {
-    if (std::ranges::count(suspects, address) == 0) suspects.push_back(address);
+    if (!std::ranges::contains(suspects, address)) suspects.push_back(address);
   };
   for (const rejection& each : evidence) {
     for (const member& absent : gone) {
@@ -65,7 +65,7 @@ std::vector<endpoint> addresses_of_other_side(const cluster& local) {
         add(absent.address);
     }
     const bool is_recent = std::chrono::steady_clock::now() - each.time < max_seed_evidence_age;
-    if (is_recent && std::ranges::count(seeds, each.address) > 0) add(each.address);
+    if (is_recent && std::ranges::contains(seeds, each.address)) add(each.address);
   }
   return suspects;
 }
@@ -137,7 +137,7 @@ class health_query {
     suspects.resize(std::min(suspects.size(), max_inspections - 1));  // Leave room for the peers'.
     for (const auto& [name, resp] : results_.responses) {
       const auto& address = resp.other_side_at;
-      if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
+      if (address && !std::ranges::contains(suspects, *address)) suspects.push_back(*address);
     }
     std::vector<std::pair<endpoint, pending_inspection>> all;
     for (const endpoint& address : suspects) {

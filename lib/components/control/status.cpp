@@ -149,9 +149,8 @@ response post_phase(context& shared, const request& req) {
                      "invalid phase " + base::quoted(phase) + ": expected draining or serving");
   const member target = present_member(shared.cluster, req);
   const std::string epoch = std::to_string(target.epoch);
-  const bool is_below_quorum =
-      phase == "serving" && target.phase != member_phase::serving &&
-      std::ranges::count(health_for_warning(shared).below_quorum, name) > 0;
+  const bool is_below_quorum = phase == "serving" && target.phase != member_phase::serving &&
+                               std::ranges::contains(health_for_warning(shared).below_quorum, name);
   const question command{topic::phase, phase + ' ' + epoch, {name}};
   const auto outcome =
       messenger(shared.cluster).query(command, query_timeout(shared.cluster, 1)).or_throw();
