@@ -6,6 +6,7 @@
 #include <array>
 #include <lifering/ring.hpp>
 #include <optional>
+#include <tuple>
 
 #include "base/check.hpp"
 #include "ring/snapshot.hpp"
@@ -182,7 +183,7 @@ class preference_reader {
       return std::ranges::find(claimants_, state_.by_number()[number]) != claimants_.end();
     };
     const auto placed = numbers_.first(std::min(numbers_.size(), size_ - unplaced_claimants_));
-    static_cast<void>(std::remove_if(placed.begin(), placed.end(), is_claimant));
+    std::ignore = std::remove_if(placed.begin(), placed.end(), is_claimant);
     const std::size_t leading = std::min(claimants_.size(), numbers_.size());
     std::shift_right(numbers_.begin(), numbers_.end(), static_cast<std::ptrdiff_t>(leading));
     for (std::size_t i = 0; i < leading; ++i)
