@@ -237,6 +237,24 @@ TEST_CASE(
   }));
 }
 
+TEST_CASE("a leave reports a loss even if its own announcement unsettles the component again",
+          "[lifecycle]") {
+  struct unsettled_by_announcement final : lifering::component {
+    void on_view_change() override {
+      if (member->self().state == lifering::member_state::left)
+        extension(*member).report(*this, lifering::component_report{});
+    }
+    cluster* member = nullptr;
+  } queue;
+  pair_of_members both(never_failing_options("b"));
+  cluster& member = both.second;
+  queue.member = &member;
+  extension(member).attach(queue, "queue");
+  extension(member).report(queue, {{.settled_in = member_phase::draining,
+                                    .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
+  CHECK(member.leave(1min).error() == errc::keys_lost);
+}
+
 TEST_CASE("a flap-damped member drains, reports the reason, and can still broadcast and leave",
           "[lifecycle][long]") {
   std::atomic<bool> has_arrived = false;
