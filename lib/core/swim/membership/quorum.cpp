@@ -92,8 +92,9 @@ void quorum_tracker::advance_roll_call() {
   // Gossip that refills our member list doesn't show that we can be heard, so a list that has
   // become too short counts as a failed roll call. Evidence: the scenario
   // quorum-refilled-by-gossip.
-  const bool lists_enough = shared_.seniority.is_established() && suffice(shared_.table.others());
-  if (std::exchange(listed_enough_, lists_enough) && !lists_enough)
+  const bool lists_enough = suffice(shared_.table.others());
+  const bool is_established = shared_.seniority.is_established();
+  if (std::exchange(listed_enough_, lists_enough && is_established) && !lists_enough)
     call_ = {shared_.next_sequence(), shared_.now(), shared_.now()};
   // A peer that can't hear us still ends our suspicion with any update of its record, so it must
   // respond too. Evidence: the scenario quorum-peer-updates-itself.
