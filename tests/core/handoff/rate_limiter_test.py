@@ -117,15 +117,17 @@ def pause():
 def blocked_tcp():
     """If the objects can't reach their new owner, it serves their keys within 25 s, and the old one logs the loss."""
     members = start_cluster(2)
-    for tenant in TENANTS:
-        members[0].take(tenant)
+    assert {members[0].take(tenant) for tenant in TENANTS} == {1}
     newcomer = Member(3)
     cleanup.enter_context(newcomer.host.firewall(f"ip saddr {members[0].host.ip} tcp dport 7946 drop", hooks=["input"]))
     newcomer.start().wait_until_ready()
     began = time.monotonic()
+    for each in members:  # Until then, the old owner still responds with a count that it is about to lose.
+        each.wait_for_ring(3)
     counts = [eventually(lambda of=tenant: members[1].take(of)) for tenant in TENANTS]
     assert time.monotonic() - began < 25
-    assert f"lost {counts.count(1)} objects for \"m3\"" in members[0].log.read_text(), members[0].log.read_text()
+    expected = f"lost {counts.count(1)} objects for \"m3\""
+    eventually(lambda: expected in members[0].log.read_text(), lambda: f"{expected} is not in {members[0].log.read_text()}")
 
 
 def lossy_drain():
