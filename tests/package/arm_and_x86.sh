@@ -11,7 +11,8 @@ mkdir -p "$1"
 work=$(realpath "$1")
 target=$work/target
 
-# The target's libraries are unpacked, not installed. Clang takes the C and C++ libraries from g++-aarch64-linux-gnu.
+# The target's libraries are unpacked, not installed. Clang takes the C and C++ libraries from g++-aarch64-linux-gnu,
+# so the agent can use only what that version of libstdc++ has.
 if [[ ! -d $target ]]; then
   mkdir -p "$work"/apt/{lists/partial,cache}
   get=(apt-get -qq -o APT::Architecture=arm64 -o APT::Architectures=arm64 -o Acquire::Languages=none -o APT::Sandbox::User=root
