@@ -234,7 +234,7 @@ class text_protocol final : public protocol {
       return next_key(input);
     }
     if (key_end == input.end()) return std::nullopt;
-    std::optional<command> request = retrieval_;
+    std::optional<command> request = *retrieval_;
     request->key = key;
     input.remove_prefix(key.size());
     return request;
