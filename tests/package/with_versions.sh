@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a command with the oldest or the newest compiler, CMake and libraries that examples/guide/building.md names.
+# Runs a command with the oldest or the newest dependencies that examples/guide/building.md names.
 #
 #   with_versions.sh oldest|newest DIRECTORY COMMAND...
 #
@@ -18,9 +18,9 @@ skip() {
   exit 77
 }
 
-# The libraries are those of Ubuntu 22.04. It has glibc 2.35, CLI11 2.1 and toml11 3.7.0, for which the nearest versions stand in.
+# Those of Ubuntu 22.04. It has CLI11 2.1 and toml11 3.7.0, for which the nearest versions stand in. conda-forge's GCC 16 and
+# CMake 4.4 can't be installed beside them, so the system's are used.
 oldest=(
-  gxx_impl_linux-64=16 sysroot_linux-64=2.34 cmake=4.4 ninja=1.10
   boost-cpp=1.74 c-ares=1.18 catch2=2.13.8 cli11=2.3.1 gmp libmicrohttpd=0.9.75 libprotobuf=3.12 libsodium=1.0.18 nlohmann_json=3.10.5
   spdlog=1.9 xxhash=0.8.1
 )
@@ -54,12 +54,12 @@ fi
 if [[ $versions == oldest && ! -e $directory/asio/usr/include/toml.hpp ]]; then
   unpack_oldest_headers || skip "apt-get can't download Asio 1.18 and toml11 3.7 here"
 elif [[ $versions == newest ]]; then
+  export CXX=$tools/bin/x86_64-conda-linux-gnu-g++
   # conda-forge's cpp-httplib is the header alone, without a file for pkg-config.
   printf '%s\n' "Name: cpp-httplib" "Description: HTTP" "Cflags: -I$tools/include" \
     "Version: $(sed -n 's/#define CPPHTTPLIB_VERSION "\(.*\)"/\1/p' "$tools/include/httplib.h")" >"$tools/lib/pkgconfig/cpp-httplib.pc"
 fi
 
-export CXX=$tools/bin/x86_64-conda-linux-gnu-g++
 [[ -e $directory/versions.cmake ]] || cat >"$directory/versions.cmake" <<END
 list(APPEND CMAKE_PREFIX_PATH "$tools" "$directory/asio/usr")
 set(CMAKE_FIND_ROOT_PATH "$directory")
