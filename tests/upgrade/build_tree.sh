@@ -21,7 +21,7 @@ else
 fi
 
 cd "$tree"
-cmake --preset dev -D LIFERING_BUILD_TESTS=OFF
+cmake --preset dev -D LIFERING_BUILD_TESTS=OFF -D LIFERING_WERROR=OFF # The release may be older than the compiler.
 cmake --build --preset dev --parallel "$(nproc)"
 
 [[ $part == examples ]] || exit 0

@@ -47,7 +47,7 @@ if [[ $arch == i686 ]]; then
 fi
 
 # Other systems' placements need xxHash, which is a header.
-layer=("$root"/lib/core/ring/{.,*}/*.cpp "$root"/lib/core/base/{check,input,text,public/error,public/layout}.cpp)
+layer=("$root"/lib/core/ring/{.,*}/*.cpp "$root"/lib/core/base/{check,input,system/replace_file,text,public/error,public/layout}.cpp)
 tests=("$root"/tests/core/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
