@@ -318,12 +318,7 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (each) findings.push_back(*each);
   const char* side = evidence.inspected.name == evidence.self.name ? "here" : "there";
   for (const fault& each : evidence.health.faults) {
-    // A member that serves alone after an uncordon is named by no fault of the quorum.
-    const bool is_alone_without_quorum =
-        each.cause == "quorum" && side == std::string_view("here") &&
-        evidence.health.members.size() == 1 && evidence.health.below_quorum.empty();
-    if (!std::ranges::contains(each.members, evidence.inspected.name) && !is_alone_without_quorum)
-      continue;
+    if (!std::ranges::contains(each.members, evidence.inspected.name)) continue;
     if (each.cause == "unresponsive" && findings.empty()) {
       findings.push_back({"no_queries", side,
                           target + " is a member, but queries to it time out. Check the process "

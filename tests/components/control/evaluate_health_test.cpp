@@ -124,6 +124,8 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
        R"("b" is below its quorum, and is not serving.)",
        unhealthy + R"("b" is below its quorum, and is not serving (in contact with fewer than 6 members); only 5 of the 6 members required by the quorum are present.)",
        "b quorum "},
+      {[](evidence& e) { e.results.conditions["b"] = {.quorum = 3, .overrides_quorum = true}; },
+       R"("b" ignores its quorum, because it was uncordoned.)", unhealthy + R"("b" ignores its quorum, because it was uncordoned.)", "b quorum "},
       {[](evidence& e) { e.results.conditions["b"].accepts_unencrypted = true; }, "All 5 members agree.",
        healthy(5) + R"( The cluster is not protected by encryption yet: "b" accepts unencrypted traffic. Run lifering keys list for the modes, and see "Turn on encryption" in the guide.)"},
       {[](evidence& e) { e.run_jobs(1, false), e.run_jobs(2, true); }, "All 5 members agree.", healthy(5)},

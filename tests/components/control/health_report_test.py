@@ -252,8 +252,8 @@ class Quorum(Case):
             each.post("/leave")
         self.check_summary(a, r'Unhealthy .* Not serving: "a" \(no quorum\)\.')
         a.post("/uncordon")
-        self.check_summary(a, "Unhealthy .* serves without its quorum, because it was uncordoned.")
-        eventually(lambda: [each["cause"] for each in a.why("a")["findings"]] == ["alone", "quorum"])
+        self.check_summary(a, 'Unhealthy .* "a" ignores its quorum, because it was uncordoned.*')
+        eventually(lambda: [each["cause"] for each in a.why("a")["findings"]] == ["quorum", "alone"])
 
     def test_uncordoning_a_named_member_warns_only_if_it_is_below_its_quorum(self):
         a, b, c = self.trio("--quorum", "3")
@@ -262,6 +262,7 @@ class Quorum(Case):
         self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a", "b"])
         self.assertIn("now serves without the missing members", a.post("/phase?name=b&phase=serving")["warning"])
         eventually(lambda: b.metric("below_quorum") == 0)
+        self.check_summary(a, 'Unhealthy .* "b" ignores its quorum, because it was uncordoned.*')
 
     def test_status_drain_and_leave_warn_if_no_member_can_be_spared(self):
         a, b, c = self.trio("--quorum", "2")

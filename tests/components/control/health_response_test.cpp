@@ -47,7 +47,9 @@ TEST_CASE("a condition tells a member without a quorum from one that doesn't rep
   using lifering::member_condition;
   const member_condition below{.quorum = 3, .is_below_quorum = true, .accepts_unencrypted = true};
   CHECK(below.encode() == lifering_test::bytes_from_hex("4803 5001 5801"));
-  for (const member_condition& each : {below, member_condition{.quorum = 0}, member_condition{}})
+  const member_condition uncordoned{.quorum = 3, .overrides_quorum = true};
+  CHECK(uncordoned.encode() == lifering_test::bytes_from_hex("4803 6001"));
+  for (const auto& each : {below, uncordoned, member_condition{.quorum = 0}, member_condition{}})
     CHECK((member_condition::decode(each.encode()) == each));
 }
 

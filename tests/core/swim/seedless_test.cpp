@@ -56,7 +56,7 @@ TEST_CASE_METHOD(seedless_cluster, "a member without seeds keeps waiting after a
 }
 
 TEST_CASE_METHOD(seedless_cluster, "a member without seeds starts when an operator says so") {
-  command(0, uncordon_command{.id = command_id{1000}, .starts_cluster = true});
+  command(0, uncordon_command{.id = command_id{1000}, .ends_wait = true});
   CHECK(machine(0).is_established());
 }
 

@@ -55,6 +55,7 @@ member_condition condition_of(const condition_inputs& inputs) {
   condition.is_stalled = inputs.time_in_call > member_condition::max_call_time;
   condition.quorum = inputs.settings.quorum.value_or(0);
   condition.is_below_quorum = inputs.lifecycle.awaits_quorum;
+  condition.overrides_quorum = inputs.lifecycle.overrides_quorum;
   const auto mode = encryption_of(inputs.settings);
   condition.accepts_unencrypted = mode && *mode != encryption_mode::require;
   return condition;
@@ -85,6 +86,7 @@ std::string member_condition::encode() const {
   if (quorum) out.set_quorum(*quorum);
   out.set_is_below_quorum(is_below_quorum);
   out.set_accepts_unencrypted(accepts_unencrypted);
+  out.set_overrides_quorum(overrides_quorum);
   return out.SerializeAsString();
 }
 
@@ -99,6 +101,7 @@ std::optional<member_condition> member_condition::decode(std::string_view bytes)
   if (in.has_quorum()) condition.quorum = in.quorum();
   condition.is_below_quorum = in.is_below_quorum();
   condition.accepts_unencrypted = in.accepts_unencrypted();
+  condition.overrides_quorum = in.overrides_quorum();
   return condition;
 }
 

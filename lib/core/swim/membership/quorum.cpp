@@ -20,6 +20,10 @@ bool quorum_tracker::is_met() const noexcept {
   return suffice(shared_.table.others().first(has_no_contact ? 0 : shared_.peer_count()));
 }
 
+void quorum_tracker::update_override() noexcept {
+  is_overridden_ = is_overridden_ && shared_.seniority.is_established() && !is_met();
+}
+
 bool quorum_tracker::on_ack(std::uint64_t sequence, member_index peer) {
   if (sequence != call_.sequence) return false;
   on_response(peer, sequence);

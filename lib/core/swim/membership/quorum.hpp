@@ -27,6 +27,14 @@ class quorum_tracker {
   /// exactly at its quorum. Evidence: the scenario quorum-tolerates-outage.
   bool is_met() const noexcept;
 
+  /// Whether an operator lets us serve below the quorum.
+  bool is_overridden() const noexcept { return is_overridden_; }
+  void begin_override() noexcept { is_overridden_ = true; }
+  /// Ends the override once the quorum is met, or we have to find a cluster again. Call it after
+  /// every input, since the quorum may return only for a moment. Evidence: the scenario
+  /// quorum-returns-for-a-moment.
+  void update_override() noexcept;
+
   /// Returns whether the ack is a response to our roll call.
   bool on_ack(std::uint64_t sequence, member_index peer);
   /// This peer has responded to the roll call or probe with this sequence number, on any path.
@@ -60,6 +68,7 @@ class quorum_tracker {
   const failure_detector& detector_;
   stream_handler& streams_;
   roll_call call_;
+  bool is_overridden_ = false;
   bool listed_enough_ = false;  ///< Whether the member list sufficed at the last advance().
   std::set<member_index> unresponsive_;  ///< They have not responded since our probe failed.
   /// While we are isolated: from when on that means that we lack the quorum.
