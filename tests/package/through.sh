@@ -57,6 +57,7 @@ through_conan() {
   export CONAN_HOME=$PWD/home
   conan() { "$tools/bin/conan" "$@"; }
   conan profile detect --force
+  echo 'compiler: {gcc: {version: ["16"]}}' >home/settings_user.yml # Conan 2.26 doesn't list it.
   printf '%s\n' "tools.build:jobs=$jobs" tools.cmake.cmaketoolchain:generator=Ninja \
     'tools.cmake.cmaketoolchain:extra_variables={"CMAKE_CXX_FLAGS_RELEASE": "-O0"}' >home/global.conf
   mkdir -p system
@@ -111,7 +112,7 @@ bazel_module() {
 bazel_library() { bazel_module "$1" "cc_library(name = '$2', linkopts = ['${3:-}'], ${4:-})"; }
 
 through_bazel() {
-  export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm CC=${CC:-/usr/bin/gcc}
+  export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm CC=${CC:-$(command -v gcc)}
   cat >.bazelrc <<END
 startup --batch --output_base=$PWD/../bazel-output --host_jvm_args=-XX:TieredStopAtLevel=1
 common --noenable_workspace --experimental_repository_disable_download --lockfile_mode=off
