@@ -38,14 +38,23 @@ void quorum_tracker::on_response(member_index peer, std::uint64_t sequence) {
 }
 
 void quorum_tracker::end_roll_call() {
-  if (shared_.now() < call_.deadline || call_.is_repeated) {
+  if (shared_.now() < call_.deadline || call_.repeat_end != base::never) {
     call_ = {};
     return;
   }
   // The responses may be old, or have waited in a paused peer's socket. So we ask once more before
   // we take our keys back. Evidence: the scenario quorum-late-responses.
-  call_ = {shared_.next_sequence(), shared_.now() + shared_.probe_interval(), call_.deadline, true};
+  repeat_roll_call();
   ping_peers(*call_.sequence);
+}
+
+void quorum_tracker::repeat_roll_call() {
+  call_ = {shared_.next_sequence(), shared_.now() + shared_.probe_interval(), call_.deadline,
+           shared_.now() + response_time()};
+}
+
+base::duration quorum_tracker::response_time() const noexcept {
+  return std::max<base::duration>(detector_.isolation_time() / 2, shared_.timing.tolerated_outage);
 }
 
 void quorum_tracker::on_probe_failed(member_index peer) {
@@ -107,21 +116,22 @@ void quorum_tracker::advance_roll_call() {
     for (const member_index id : unresponsive_)
       shared_.request_probe(id);
   }
+  // Poor health delays our probes, so we can't wait for one to fail. Evidence: the scenario
+  // quorum-slow-probes.
+  const bool has_doubts = !unresponsive_.empty() || shared_.health.score() > 0;
   // Only responses end a roll call that has failed. Evidence: the scenario
   // damped-and-needed-but-cannot-send.
-  const bool is_needless =
-      !has_suspicions && unresponsive_.empty() && shared_.now() < call_.deadline;
+  const bool is_needless = !has_suspicions && !has_doubts && shared_.now() < call_.deadline;
   // Peers ignore a process that waits for its name. Evidence: the scenario
   // quorum-after-name-conflict.
   if (is_needless || !shared_.running() || shared_.awaits_name()) {
     call_ = {};
-  } else if (!call_.sequence && !unresponsive_.empty()) {
+  } else if (!call_.sequence && has_doubts) {
     // An ordinary failure is over before the first round.
-    const base::duration delay = detector_.isolation_time() / 4;
-    call_ = {shared_.next_sequence(), shared_.now() + delay,
-             shared_.now() + delay +
-                 std::max<base::duration>(2 * delay, shared_.timing.tolerated_outage)};
+    const base::time_point first_round = shared_.now() + detector_.isolation_time() / 4;
+    call_ = {shared_.next_sequence(), first_round, first_round + response_time()};
   } else if (call_.next_round <= shared_.now()) {
+    if (call_.repeat_end <= shared_.now()) repeat_roll_call();
     call_.next_round = shared_.now() + shared_.probe_interval();
     if (suffice(call_.responders)) return end_roll_call();  // A responder has gained a weight.
     if (shared_.now() < isolation_deadline_) ping_peers(*call_.sequence, call_.responders);

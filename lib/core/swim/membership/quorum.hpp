@@ -1,9 +1,10 @@
 // Decides whether we are in contact with `options::quorum` members.
 //
 // Normally the member list tells. But a small minority can take a minute to remove a large
-// majority, since most of its probes and gossip are lost. So if a probe of ours has failed, we
-// hold a *roll call*: we ping all peers, and count those that respond. It ends early once there are
-// no suspects, and every peer whose probe has failed has responded or is gone.
+// majority, since most of its probes and gossip are lost. So if a probe of ours has failed, or
+// our local health is poor, we hold a *roll call*: we ping all peers, and count those that respond.
+// It ends early once our health is good, there are no suspects, and every peer whose probe has
+// failed has responded or is gone.
 // Evidence: the scenario quorum-two-of-100.
 #pragma once
 
@@ -49,10 +50,12 @@ class quorum_tracker {
 
  private:
   struct roll_call {
-    std::optional<std::uint64_t> sequence;  ///< Empty while none of our probes has failed.
+    std::optional<std::uint64_t> sequence;  ///< Empty while we hold no roll call.
     base::time_point next_round = base::never;
     base::time_point deadline = base::never;  ///< From then on, we lack the quorum.
-    bool is_repeated = false;  ///< Enough peers have responded once, but after the deadline.
+    /// Set if enough peers have responded once, but after the deadline. They must all respond again
+    /// by this time, or we start counting anew. Evidence: the scenario quorum-scattered-responses.
+    base::time_point repeat_end = base::never;
     std::set<member_index> responders{};
   };
 
@@ -60,7 +63,11 @@ class quorum_tracker {
   bool suffice(const auto& peers) const noexcept;
   /// Also pings over TCP if a peer has recently responded only that way.
   void ping_peers(std::uint64_t sequence, const std::set<member_index>& except = {});
+  /// How long the peers have to respond to a roll call.
+  base::duration response_time() const noexcept;
   void advance_roll_call();
+  /// Forgets the responses to a failed roll call.
+  void repeat_roll_call();
   /// Called when enough peers have responded.
   void end_roll_call();
 
