@@ -132,8 +132,10 @@ class Health(Case):
         self.assertIn("is no longer drained, but", body)
         for each in a, b:
             self.assertIn("serves without the missing members", each.post("/uncordon")["warning"])
-        self.check_health(a, "only 2 of the 3 members")
-        eventually(lambda: "However, the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
+        self.check_health(a, "only 2 of the 3 members", unhealthy=["a", "b"])
+        eventually(lambda: "ignore their quorum" in a.why("b")["findings"][0]["explanation"])
+        Agent(self, "d", "--quorum", "3", seed=a)
+        self.check_health(a)
 
     def test_a_drained_member_is_counted_among_the_failed_only_beside_others_and_is_mentioned_anyway(self):
         a, b, c = self.trio()
@@ -199,6 +201,7 @@ class Health(Case):
         for each in agents:
             agents[0].post(f"/phase?name={each.name}&phase=draining")
         self.check_health(agents[0], "no member owns keys")
+        eventually(lambda: "However, the cluster is unhealthy" in agents[0].why("b")["findings"][0]["explanation"])
 
     def test_a_diagnosis_explains_why_a_member_owns_no_keys(self):
         own = {"a": (), "b": ("--weight", "0"), "c": ("--dedicated",)}
