@@ -25,7 +25,8 @@ class quorum_tracker {
       : shared_(shared), detector_(detector), streams_(streams) {}
 
   /// Members of weight 0 don't count. Suspects do, or a brief pause would stop a cluster that is
-  /// exactly at its quorum. Evidence: the scenario quorum-tolerates-outage.
+  /// exactly at its quorum. No peer counts while a roll call has failed, or we are isolated.
+  /// Evidence: the scenario quorum-tolerates-outage.
   bool is_met() const noexcept;
 
   /// Whether an operator lets us serve below the quorum.
