@@ -6,6 +6,7 @@ The lease is long, so that a busy machine doesn't make it expire unexpectedly.
 """
 import concurrent.futures
 import contextlib
+import fcntl
 import itertools
 import os
 import pathlib
@@ -19,7 +20,7 @@ import threading
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support/hosts"))
-from servers import PATIENCE, Postgres, freeze, unread_bytes_at, wait_until
+from servers import HOST, PATIENCE, Postgres, freeze, start, unread_bytes_at, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]
 SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/services/tenant_service"
@@ -27,7 +28,7 @@ TENANTS = [f"tenant-{number}" for number in range(60)]
 
 sys.path.insert(0, MODULES)
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit our channels.
-os.environ["no_grpc_proxy"] = "127.0.0.1"
+os.environ["no_grpc_proxy"] = f"127.0.0.1,{HOST}"
 try:
     import grpc
     from tenant_pb2 import AddRequest, ListRequest, TakeRequest
@@ -48,6 +49,11 @@ def in_background(function, *arguments):
 
     threading.Thread(target=run, daemon=True).start()
     return future
+
+
+def is_healthy(channel, **options):
+    """Calls gRPC's health service. The request is empty, and the response's only field is 1 for SERVING."""
+    return channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE, **options) == b"\x08\x01"
 
 
 class Database(Postgres):
@@ -117,8 +123,7 @@ class Member:
         self.service = TenantsStub(self.channel)
 
     def is_healthy(self):
-        """Calls gRPC's health service. The request is empty, and the response's only field is 1 for SERVING."""
-        return self.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE) == b"\x08\x01"
+        return is_healthy(self.channel)
 
     def wait_until_ready(self):
         assert self.lines.get(timeout=PATIENCE) == "ready\n"
@@ -181,6 +186,8 @@ class TenantService(unittest.TestCase):
     def setUp(self):
         self.cleanup = contextlib.ExitStack()
         self.addCleanup(self.cleanup.close)
+        if self.database.process.poll() is not None:  # A test has failed during its outage.
+            self.database.start()
         self.database.query("TRUNCATE tenants; DROP TABLE IF EXISTS lifering_leases")
         self.control = self.cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/control"
 
@@ -242,6 +249,16 @@ class TenantService(unittest.TestCase):
         for member in members:
             self.stop(member)
         self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
+
+    def test_grpc_health_check_fails_before_the_member_runs(self):
+        """gRPC's health service starts with SERVING. A full pipe holds the program where it prints its addresses."""
+        reader, writer = os.pipe()
+        for end in reader, writer:
+            self.cleanup.callback(os.close, end)
+        os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+        start(self.cleanup, [PROGRAM, "a", "127.0.0.1:0", f"{HOST}:50051", self.database.address], stdout=writer)
+        channel = self.cleanup.enter_context(grpc.insecure_channel(f"{HOST}:50051"))
+        wait_until(lambda: not is_healthy(channel, wait_for_ready=True), "a reports NOT_SERVING")
 
     def test_grpc_health_check_fails_while_the_member_has_no_lease_or_is_draining(self):
         self.database.stop()

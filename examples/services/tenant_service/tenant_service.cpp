@@ -339,6 +339,7 @@ int run(settings config) {
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
   if (!server) throw std::runtime_error("failed to listen on " + config.grpc_address.to_string());
+  server->GetHealthCheckService()->SetServingStatus(false);  // gRPC starts with SERVING.
   config.grpc_address.port = static_cast<std::uint16_t>(port);
   cluster.update({.service = config.grpc_address.to_string()});
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc " << cluster.self().service
