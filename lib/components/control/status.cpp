@@ -27,10 +27,20 @@ std::string failure_reason(const peer_confirmations& peers) {
   return base::name_list(peers.lagging) + " did not confirm the change";
 }
 
-health_report health_for_warning(context& shared) {
-  // An unresponsive member must not delay the change for long. We then use the earlier responses.
-  constexpr std::chrono::milliseconds max_wait{500};
-  return shared.health.latest_report(health_monitor::scope::sample, max_wait);
+/// Adds the field "warning" to the response to an uncordon if the member is below its quorum. We
+/// ask the member itself, because gossip and the latest health report may be behind.
+void warn_if_below_quorum(cluster& local, const std::string& name, json& body) {
+  const question query{member_condition::topic, "", {name}};
+  const auto outcome = messenger(local).query(query, query_timeout(local, 1));
+  if (!outcome || outcome->responses.empty()) return;
+  const auto condition = member_condition::decode(outcome->responses.at(name));
+  if (condition && condition->overrides_quorum) {
+    body["warning"] = base::quoted(name) + ' ' + std::string(serves_without_quorum);
+  } else if (condition && condition->is_below_quorum) {
+    body["warning"] = base::quoted(name) +
+                      " is still below its quorum; to let it serve without the missing members, "
+                      "uncordon it again";
+  }
 }
 
 }  // namespace
@@ -50,7 +60,10 @@ json health_fields(const health_report& health) {
 
 void warn_of_outage(context& shared, const member& stopping, json& body) {
   warn_if_last_owner(shared.cluster, stopping, body);
-  const std::string warning = quorum_warning(health_for_warning(shared), stopping.name);
+  // An unresponsive member must not delay the change for long. We then use the earlier responses.
+  constexpr std::chrono::milliseconds max_wait{500};
+  const health_report health = shared.health.latest_report(health_monitor::scope::sample, max_wait);
+  const std::string warning = quorum_warning(health, stopping.name);
   if (warning.empty()) return;
   const std::string earlier = body.value("warning", "");
   body["warning"] = earlier + (earlier.empty() ? "" : "; ") + warning;
@@ -149,8 +162,6 @@ response post_phase(context& shared, const request& req) {
                      "invalid phase " + base::quoted(phase) + ": expected draining or serving");
   const member target = present_member(shared.cluster, req);
   const std::string epoch = std::to_string(target.epoch);
-  const bool is_below_quorum = phase == "serving" && target.phase != member_phase::serving &&
-                               std::ranges::contains(health_for_warning(shared).below_quorum, name);
   const question command{topic::phase, phase + ' ' + epoch, {name}};
   const auto outcome =
       messenger(shared.cluster).query(command, query_timeout(shared.cluster, 1)).or_throw();
@@ -164,10 +175,7 @@ response post_phase(context& shared, const request& req) {
                      base::quoted(name) + " restarted before it received the command; try again");
   json body{{"name", name}, {"phase", phase}};
   if (phase == "draining") warn_of_outage(shared, target, body);
-  if (is_below_quorum) {
-    body["warning"] = base::quoted(name) + " is below its quorum; unless you had drained it, it " +
-                      std::string(serves_without_quorum);
-  }
+  if (phase == "serving") warn_if_below_quorum(shared.cluster, name, body);
   return json_response(body);
 }
 

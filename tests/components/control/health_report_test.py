@@ -261,11 +261,20 @@ class Quorum(Case):
     def test_uncordoning_a_named_member_warns_only_if_it_is_below_its_quorum(self):
         a, b, c = self.trio("--quorum", "3")
         self.assertNotIn("warning", a.post("/phase?name=b&phase=serving"))
+        a.metric("cluster_healthy")  # For a second, a now has a health report that will be outdated.
         c.post("/leave")
-        self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a", "b"])
-        self.assertIn("now serves without the missing members", a.post("/phase?name=b&phase=serving")["warning"])
+        eventually(lambda: b.fetch("GET", "/ready")[0] == 503)
+        self.assertIn('"b" now serves without the missing members', a.post("/phase?name=b&phase=serving")["warning"])
         eventually(lambda: b.metric("below_quorum") == 0)
         self.check_summary(a, 'Unhealthy .* "b" ignores its quorum, because it was uncordoned.*')
+
+    def test_uncordoning_a_drained_member_below_its_quorum_says_that_it_does_not_serve_yet(self):
+        a, b, c = self.trio("--quorum", "3")
+        c.post("/leave")
+        eventually(lambda: b.fetch("GET", "/ready")[0] == 503)
+        b.post("/drain")
+        self.assertIn('"b" is still below its quorum', a.post("/phase?name=b&phase=serving")["warning"])
+        self.assertIn('"b" now serves', a.post("/phase?name=b&phase=serving")["warning"])
 
     def test_status_drain_and_leave_warn_if_no_member_can_be_spared(self):
         a, b, c = self.trio("--quorum", "2")
