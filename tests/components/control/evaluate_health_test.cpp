@@ -122,7 +122,7 @@ TEST_CASE("each kind of fault produces the expected headline, summary and unheal
        healthy(7) + " The ring has 1024 segments for 7 members, so keys are distributed unevenly. Set placement.segment_bits = 11" + see_guide},
       {[](evidence& e) { e.results.conditions["b"] = {.quorum = 6, .is_below_quorum = true}; },
        R"("b" is below its quorum, and is not serving.)",
-       unhealthy + R"("b" is below its quorum, and is not serving (in contact with fewer than 6 members); only 5 of the 6 members required by the quorum are present.)",
+       unhealthy + R"("b" is below its quorum, and is not serving (in contact with fewer than 6 members); only 5 of the 6 members required by the quorum of "b" are present.)",
        "b quorum "},
       {[](evidence& e) { e.results.conditions["b"] = {.quorum = 3, .overrides_quorum = true}; },
        R"("b" ignores its quorum, because it was uncordoned.)", unhealthy + R"("b" ignores its quorum, because it was uncordoned.)", "b quorum "},
