@@ -111,6 +111,14 @@ response post_force_leave(context& shared, const request& req) {
   const auto& name = parameter(req, "name");
   const auto forced = monitor(shared.cluster).force_leave(name);
   if (forced.error() == errc::unknown_member) {
+    const member_list members = shared.cluster.members();
+    if (const member* present = members.find(name)) {
+      throw http_error(
+          404, "member " + base::quoted(name) + " has not failed: " +
+                   (present->state == member_state::suspect
+                        ? "it is only suspected so far; retry in a few seconds"
+                        : "it is listed as alive; to remove it, run 'lifering leave' on it"));
+    }
     throw http_error(404, "no failed member is named " + base::quoted(name) +
                               "; run 'lifering members --all' to list members");
   }

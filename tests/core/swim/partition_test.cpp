@@ -189,6 +189,29 @@ TEST_CASE("a force-leave is rejected until the member has failed, and then sprea
   CHECK(cluster.run_until([&] { return cluster.everywhere("m4", member_state::left); }, 5s));
 }
 
+TEST_CASE(
+    "a survivor accepts a force-leave for each peer from the moment that it suspects them all",
+    "[swim][tombstones]") {
+  const std::size_t size = GENERATE(3U, 4U);
+  const auto delay = 1s * GENERATE(range(0, 20));
+  test_cluster cluster(size);
+  cluster.form();
+  std::vector<std::string> peers;
+  for (std::size_t i = 1; i < size; ++i) {
+    cluster.power_off(i);
+    peers.push_back("m" + std::to_string(i + 1));
+  }
+  const auto is_suspect = [&](const std::string& name) {
+    return cluster.state(0, name) == member_state::suspect;
+  };
+  REQUIRE(cluster.run_until([&] { return std::ranges::all_of(peers, is_suspect); }, 30s));
+  cluster.run_for(delay);
+  for (const std::string& name : peers) {
+    cluster.command(0, force_leave_command{command_id{700}, name});
+    CHECK(cluster.state(0, name) == member_state::left);
+  }
+}
+
 TEST_CASE("a force-leave reaches a member that was partitioned at the time", "[swim][tombstones]") {
   test_cluster cluster(10);
   cluster.form();

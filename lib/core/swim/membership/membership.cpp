@@ -175,9 +175,11 @@ void membership::apply_left(member_index id, std::uint64_t incarnation, bool is_
 bool membership::force_leave(std::string_view name) {
   const member_index id = shared_.table.find(name);
   if (id == no_member || id == shared_.self_index()) return false;
-  // A member that is isolated declares no failures, so its operator must be able to name a suspect.
+  // A member that reaches no peer lacks a witness, and declares no failures. So its operator must
+  // be able to name a suspect. Evidence: the scenario survivor-runs-force-leave-early.
+  const bool is_cut_off = detector_.isolated() || detector_.suspicions() == shared_.peer_count();
   const member_state state = shared_.table.at(id).state;
-  if (state != member_state::failed && !(state == member_state::suspect && detector_.isolated()))
+  if (state != member_state::failed && !(state == member_state::suspect && is_cut_off))
     return false;
   apply_left(id, shared_.table.at(id).incarnation, true);
   return true;

@@ -51,8 +51,8 @@ class membership {
   /// Merges one entry of a peer's view. True if our entry is newer, so that the peer should get it.
   bool merge(const view_entry& incoming, member_index from);
 
-  /// Force-leave: marks a failed member (or a suspect, if we are isolated) as left, here and at
-  /// every peer that lists it as failed. False for any other name.
+  /// Force-leave: marks a failed member as left, here and at every peer that lists it as failed.
+  /// Also accepts a suspect if we are isolated or suspect all peers. False for any other name.
   bool force_leave(std::string_view name);
 
   /// The failed or left members for which no replacement has joined. A member with a new name
