@@ -1,6 +1,7 @@
 #include "swim/membership/quorum.hpp"
 
 #include <algorithm>
+#include <utility>
 
 namespace lifering::swim {
 
@@ -20,8 +21,10 @@ bool quorum_tracker::is_met() const noexcept {
   return suffice(shared_.table.others().first(has_no_contact ? 0 : shared_.peer_count()));
 }
 
-void quorum_tracker::update_override() noexcept {
-  is_overridden_ = is_overridden_ && shared_.seniority.is_established() && !is_met();
+void quorum_tracker::update() {
+  const bool met = is_met();
+  if (std::exchange(was_met_, met) != met) shared_.emit(quorum_changed{});
+  is_overridden_ = is_overridden_ && shared_.seniority.is_established() && !met;
 }
 
 bool quorum_tracker::on_ack(std::uint64_t sequence, member_index peer) {

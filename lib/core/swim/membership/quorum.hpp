@@ -32,10 +32,10 @@ class quorum_tracker {
   /// Whether an operator lets us serve below the quorum.
   bool is_overridden() const noexcept { return is_overridden_; }
   void begin_override() noexcept { is_overridden_ = true; }
-  /// Ends the override once the quorum is met, or we have to find a cluster again. Call it after
-  /// every input, since the quorum may return only for a moment. Evidence: the scenario
-  /// quorum-returns-for-a-moment.
-  void update_override() noexcept;
+  /// Reports a change of is_met(). Ends the override once the quorum is met, or we have to find a
+  /// cluster again. Call it after every input, since the quorum may return only for a moment.
+  /// Evidence: the scenario quorum-returns-for-a-moment.
+  void update();
 
   /// Returns whether the ack is a response to our roll call.
   bool on_ack(std::uint64_t sequence, member_index peer);
@@ -76,6 +76,7 @@ class quorum_tracker {
   const failure_detector& detector_;
   stream_handler& streams_;
   roll_call call_;
+  bool was_met_ = shared_.settings.quorum.value_or(0) <= 1;  ///< At the last update().
   bool is_overridden_ = false;
   bool listed_enough_ = false;  ///< Whether the member list sufficed at the last advance().
   std::set<member_index> unresponsive_;  ///< They have not responded since our probe failed.

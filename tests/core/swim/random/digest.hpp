@@ -151,6 +151,7 @@ class digest {
   void add_fields(const member_changed& x) { add(x.kind, x.record, x.incarnation, x.state); }
   void add_fields(const member_renewed& x) { add(x.record, x.incarnation, x.state); }
   void add_fields(const connectivity_changed& x) { add(x.connectivity); }
+  void add_fields(const quorum_changed&) {}
   void add_fields(const bootstrapped& x) { add(x.is_new_cluster); }
   void add_fields(const join_rejected& x) {
     add(x.name, x.address, x.why, x.reason, x.is_advertised);
