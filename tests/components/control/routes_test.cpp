@@ -1039,6 +1039,7 @@ TEST_CASE("an invalid request gets a specific status and error message, and chan
       {{"POST", "/pin", {{"key", "k"}, {"member", "z"}}}, 404, "z"},
       {{"POST", "/force-leave", {{"name", "z"}}}, 404, "members --all"},
       {{"POST", "/force-leave", {{"name", "a"}}}, 404, "listed as alive"},
+      {{"POST", "/force-leave", {{"name", "b"}}}, 404, "listed as alive"},
       {{"POST", "/phase", {{"name", "b"}, {"phase", "joining"}}}, 400, "draining or serving"},
       {{"POST", "/phase", {{"name", "z"}, {"phase", "draining"}}}, 404, "no active member"},
       {{"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}}, 409, "no control address"},
