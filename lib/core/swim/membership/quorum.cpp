@@ -6,11 +6,12 @@
 namespace lifering::swim {
 
 bool quorum_tracker::suffice(const auto& peers) const noexcept {
-  const auto counts = [this](member_index id) {
-    return shared_.is_present(id) && !shared_.record_of(id).weight.owns_nothing();
+  std::int64_t missing = *shared_.settings.quorum;
+  const auto completes_quorum = [&](member_index id) {
+    return shared_.is_present(id) && !shared_.record_of(id).weight.owns_nothing() && --missing == 0;
   };
-  const auto self = shared_.self()->weight.owns_nothing() ? 0 : 1;
-  return self + std::ranges::count_if(peers, counts) >= std::int64_t{*shared_.settings.quorum};
+  if (!shared_.self()->weight.owns_nothing()) --missing;
+  return missing <= 0 || std::ranges::any_of(peers, completes_quorum);
 }
 
 bool quorum_tracker::is_met() const noexcept {
