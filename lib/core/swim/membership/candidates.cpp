@@ -139,7 +139,7 @@ member_index candidate_list::incumbent_of(const record& incoming) const noexcept
   if (!members_.is_excluded(incoming) || !members_.keeps_name(id)) return no_member;
   const record& incumbent = shared_.record_of(id);
   if (incumbent.address == incoming.address) return no_member;
-  return salt_of(incumbent.epoch) != salt_of(incoming.epoch) ? id : no_member;
+  return is_same_process(incumbent.epoch, incoming.epoch) ? no_member : id;
 }
 
 void candidate_list::on_verified(candidate& waiting) {
@@ -198,7 +198,7 @@ bool candidate_list::admit_if_listed(candidate& waiting, member_index id) noexce
   if (!shared_.is_present(id)) return false;
   const record& claimed = *waiting.record;
   const record& listed = shared_.record_of(id);
-  if (claimed.epoch > listed.epoch || salt_of(claimed.epoch) != salt_of(listed.epoch) ||
+  if (claimed.epoch > listed.epoch || !is_same_process(claimed.epoch, listed.epoch) ||
       claimed.address != listed.address || claimed.name() != listed.name())
     return false;
   waiting.stage = candidate::step::admitted;

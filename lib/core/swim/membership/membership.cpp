@@ -60,7 +60,7 @@ void membership::apply(const update& item, member_index from) {
     // leave-with-a-new-epoch.
     const bool has_left = item.kind == update_kind::left && !item.is_forced &&
                           epoch < item.member_epoch() &&
-                          salt_of(epoch) == salt_of(item.member_epoch());
+                          is_same_process(epoch, item.member_epoch());
     if (has_left) apply_left(id, shared_.table.at(id).incarnation, false);
     return;
   }
@@ -251,7 +251,7 @@ void membership::on_heard(std::string_view name, std::uint64_t epoch) {
   // the member responds to the report by raising its epoch.
   std::erase_if(unverified_, [&](const pending_tombstone& entry) {
     const record_ptr& known = shared_.table.at(entry.id).record;
-    return known && known->name() == name && salt_of(known->epoch) == salt_of(epoch);
+    return known && known->name() == name && is_same_process(known->epoch, epoch);
   });
 }
 
