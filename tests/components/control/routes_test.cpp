@@ -1053,5 +1053,19 @@ TEST_CASE("an invalid request gets a specific status and error message, and chan
   CHECK(all.a.ring().size() == 3);
 }
 
+TEST_CASE("force-leave refuses a suspect while another peer responds, and says to retry") {
+  // A stalled "a" may suspect both peers, and rightly accept the command. We then start over.
+  CHECK(eventually([] {
+    trio all;
+    all.network.partition({"c"});
+    lifering::control::response got;
+    eventually([&] {
+      got = all.of_a({"POST", "/force-leave", {{"name", "c"}}});
+      return !got.body.contains("listed as alive");
+    });
+    return got.status == 404 && got.body.contains("only suspected so far; retry");
+  }));
+}
+
 }  // namespace
 }  // namespace routes_test
