@@ -54,12 +54,17 @@ struct node {
 };
 
 struct members {
-  node& add(const std::string& name, const handoff_map_options& settings = {.name = "texts"}) {
+  lifering::options options_of(const std::string& name) {
     lifering::options options = network.options(name);
     options.protocol.tolerated_outage = tolerated_outage;
     options.placement.segment_bits = segment_bits;
     options.level = lifering::log_level::warning;
     options.log = log.sink();
+    return options;
+  }
+
+  node& add(const std::string& name, const handoff_map_options& settings = {.name = "texts"}) {
+    lifering::options options = options_of(name);
     if (!settings.service.empty()) options.services = {{settings.service, "address"}};
     return nodes.emplace_back(std::move(options), settings);
   }
@@ -114,6 +119,34 @@ TEST_CASE("an object stays until it is erased") {
   CHECK_FALSE(map.lock("key")->has_value());
   CHECK(map.stats().entries == 0);
   CHECK(map.lock("").error() == errc::empty_key);
+}
+
+TEST_CASE("a newcomer with slow service rings begins no segment empty") {
+  members all;
+  all.segment_bits = is_sanitized ? 8 : 14;
+  node& first = all.add("first");
+  members::fill({&first}, 100, "value");
+  for (int round = 0; round < 10; ++round) {
+    lifering::options options = all.options_of("new-" + std::to_string(round));
+    for (int service = 0; service < 8; ++service)
+      options.services.emplace("s" + std::to_string(service), "address");
+    lifering::cluster member(options);
+    for (const auto& [service, address] : options.services)
+      member.ring(service);
+    text_map map(member, {.name = "texts"}, as_text);
+    std::jthread client([&](const std::stop_token& stop) {
+      while (!stop.stop_requested())
+        static_cast<void>(map.lock("unused", 0ms));
+    });
+    member.start().or_throw();
+    REQUIRE(member.await_agreement(patience));
+    client = {};
+    const auto metrics = lifering::monitor(member).stats();
+    CHECK(std::ranges::find(metrics, "handoff_segments_created", &lifering::metric::name)->value ==
+          0);
+    REQUIRE(member.leave(patience));
+  }
+  CHECK(members::count({&first}, 100, "value") == 100);
 }
 
 TEST_CASE("a handoff map rejects invalid options, a second of its name, and other placements") {

@@ -115,16 +115,26 @@ std::optional<std::uint64_t> published_ring::owned_since(std::string_view key,
   return pin.state->owned->since(key, tokens);
 }
 
-std::optional<ring_event> published_ring::rebuild(const present_members::list& members,
-                                                  revision number) {
+std::optional<ring_event> published_ring::stage(const present_members::list& members,
+                                                revision number) {
   const auto current = published_.latest()->ring;
   auto nodes = ring_nodes(*members, service_, current->placement());
   const auto next = current->successor(std::move(nodes), current->version() + 1);
   auto owned = published_.latest()->owned;
   if (next != current) owned = std::make_shared<const owned_keys>(*owned, next, own_name_, number);
-  published_.publish(std::make_shared<const state>(next, members, std::move(owned)));
+  staged_ = std::make_shared<const state>(next, members, std::move(owned));
   if (next == current) return std::nullopt;
-  return event_since(*current, ring_change{.moved = next->moved()}.moved_share());
+  return event_for(*next, ring_change{.moved = next->moved()}.moved_share());
+}
+
+void published_ring::stage_members(const present_members::list& members) {
+  const state& latest = *published_.latest();
+  if (!staged_ && members != latest.members)
+    staged_ = std::make_shared<const state>(latest.ring, members, latest.owned);
+}
+
+void published_ring::publish() {
+  if (staged_) published_.publish(std::move(staged_));
 }
 
 void published_ring::add_token_event(revision acquired_since,
@@ -132,25 +142,19 @@ void published_ring::add_token_event(revision acquired_since,
   const state& latest = *published_.latest();
   if (latest.owned->has_acquired_since(acquired_since) &&
       std::ranges::count(events, service_, &ring_event::service) == 0)
-    events.push_back(event_since(*latest.ring, 0));
+    events.push_back(event_for(*latest.ring, 0));
 }
 
-ring_event published_ring::event_since(const ring_detail::snapshot& before, double moved) const {
-  const ring_snapshot after = published_.latest()->ring->keep();
+ring_event published_ring::event_for(const ring_detail::snapshot& next, double moved) const {
+  const ring_snapshot after = next.keep();
   return {.time = std::chrono::system_clock::now(),
           .version = after.version(),
           .fingerprint = after.fingerprint(),
           .members = after.size(),
           .moved = moved,
-          .before = before.keep(),
+          .before = published_.latest()->ring->keep(),
           .after = after,
           .service = service_};
-}
-
-void published_ring::set_members(const present_members::list& members) {
-  const state& latest = *published_.latest();
-  if (members != latest.members)
-    published_.publish(std::make_shared<const state>(latest.ring, members, latest.owned));
 }
 
 }  // namespace lifering::cluster_detail

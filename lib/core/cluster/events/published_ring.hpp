@@ -19,7 +19,7 @@
 
 namespace lifering::cluster_detail {
 
-/// Any thread may read. Only one thread at a time may call rebuild() or set_members().
+/// Any thread may read. Only one thread at a time may call the functions from stage() on.
 class published_ring {
  public:
   /// Creates the ring of `service`, or the cluster ring if `service` is empty, as yet without
@@ -44,17 +44,25 @@ class published_ring {
   /// See owned_keys::since().
   std::optional<std::uint64_t> owned_since(std::string_view key, token_state tokens) const noexcept;
 
-  /// Publishes the ring of these members, and returns the event if it differs from the last one.
-  /// Throws as hash_ring::assign() does, and then changes nothing.
-  std::optional<ring_event> rebuild(const present_members::list& members, revision number);
+  /// Builds the ring of these members for publish(), and returns the event if it differs from the
+  /// last one. Throws as hash_ring::assign() does, and then changes nothing.
+  std::optional<ring_event> stage(const present_members::list& members, revision number);
+
+  /// Unless a ring is staged, stages the current one with this member list. If a ring node has no
+  /// member in that list, as after a failed build, owner() and owners() leave it out.
+  void stage_members(const present_members::list& members);
+
+  /// Makes what is staged visible to the readers.
+  void publish();
+
+  void rebuild(const present_members::list& members, revision number) {
+    stage(members, number);
+    publish();
+  }
 
   /// Appends an event that moves nothing, if this member has acquired a key in the revision
   /// `acquired_since` or later, and `events` has none for this ring yet. For the writer only.
   void add_token_event(revision acquired_since, std::vector<ring_event>& events) const;
-
-  /// Replaces the member list without rebuilding the ring. If a ring node has no member in the new
-  /// list, as after a failed rebuild, owner() and owners() leave it out.
-  void set_members(const present_members::list& members);
 
  private:
   /// One version of the ring, with the member list that belongs to it.
@@ -75,13 +83,14 @@ class published_ring {
     mutable std::vector<std::atomic<const member*>> decoded;
   };
 
-  /// The event for the step from `before` to the current ring.
-  ring_event event_since(const ring_detail::snapshot& before, double moved) const;
+  /// The event for the step from the published ring to `next`.
+  ring_event event_for(const ring_detail::snapshot& next, double moved) const;
 
   const std::string service_;  ///< The name of the ring's service; empty for the cluster ring.
   const std::string own_name_;
   /// The current ring and member list, which any thread can read without a lock.
   ring_detail::publication<state> published_;
+  std::shared_ptr<const state> staged_;
 };
 
 }  // namespace lifering::cluster_detail

@@ -65,27 +65,13 @@ const published_ring& service_rings::add(std::string_view service) {
   return *rings_[count];
 }
 
-void service_rings::rebuild(const present_members::list& members, revision number,
-                            std::vector<ring_event>& events) {
-  const base::unique_lock lock(mutex_);
-  revision_ = number;
-  members_ = members;
-  for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i) {
-    if (auto changed = rings_[i]->rebuild(members, number)) events.push_back(std::move(*changed));
-  }
-}
-
-void service_rings::add_token_events(revision acquired_since,
-                                     std::vector<ring_event>& events) const {
-  for (std::size_t i = 0, count = count_.load(std::memory_order_acquire); i < count; ++i)
-    rings_[i]->add_token_event(acquired_since, events);
-}
-
-void service_rings::set_members(const present_members::list& members) {
+void service_rings::update(
+    const present_members::list& members, std::optional<revision> rebuilt_in,
+    const std::function<void(std::span<const std::unique_ptr<published_ring>>)>& change) {
   const base::unique_lock lock(mutex_);
   members_ = members;
-  for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i)
-    rings_[i]->set_members(members);
+  revision_ = rebuilt_in.value_or(revision_);
+  change(std::span(rings_).first(count_.load(std::memory_order_relaxed)));
 }
 
 }  // namespace lifering::cluster_detail

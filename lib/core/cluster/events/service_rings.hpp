@@ -5,12 +5,14 @@
 #include <array>
 #include <atomic>
 #include <cstddef>
+#include <functional>
 #include <lifering/cluster/event.hpp>
 #include <list>
 #include <memory>
+#include <optional>
+#include <span>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "base/threads/mutex.hpp"
 #include "cluster/events/published_ring.hpp"
@@ -47,16 +49,10 @@ class service_rings {
   /// Whether keep() has been called for any service, so that its ring must be updated. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
-  /// Rebuilds each maintained ring for the new member list, and appends an event to `events` for
-  /// each ring that has changed.
-  void rebuild(const present_members::list& members, revision number,
-               std::vector<ring_event>& events);
-
-  /// Calls published_ring::add_token_event() for each maintained ring.
-  void add_token_events(revision acquired_since, std::vector<ring_event>& events) const;
-
-  /// Replaces the member list of each ring without a rebuild, for changes that move no key.
-  void set_members(const present_members::list& members);
+  /// Calls `change` with the kept rings, which it must bring up to date with `members`. No ring is
+  /// added meanwhile. `rebuilt_in` is set if the rings are rebuilt.
+  void update(const present_members::list& members, std::optional<revision> rebuilt_in,
+              const std::function<void(std::span<const std::unique_ptr<published_ring>>)>& change);
 
  private:
   struct cached_ring {
