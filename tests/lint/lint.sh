@@ -11,7 +11,9 @@ since=$1 build=$2
 for program in git clang-tidy-22 flake8 mypy shellcheck; do
   command -v "$program" >/dev/null || { echo "SKIPPED: $program is not installed."; exit 77; }
 done
-git cat-file -e "$since^{commit}" || { echo "SKIPPED: this copy lacks the commit $since; fetch the whole history."; exit 77; }
+# shellcheck source=/dev/null
+source "$(dirname "${BASH_SOURCE[0]}")/../support/require_commit.sh"
+require_commit "$since"
 
 cpp=() python=() typed=() shell=()
 while IFS= read -r -d '' file; do

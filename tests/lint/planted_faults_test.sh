@@ -42,3 +42,10 @@ expect examples/new.py "$mistyped" assignment
 expect examples/new.py $'def twice(x):\n    return 2 * x' no-untyped-def
 expect tests/new.sh "$unquoted" SC2086
 expect examples/run "$unquoted" SC2086
+
+# Git refuses a work tree that another user owns. That is an error, unlike a missing commit.
+status=0
+GIT_TEST_ASSUME_DIFFERENT_OWNER=1 GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 bash "$here/lint.sh" HEAD .. || status=$?
+((status == 1)) || { echo "The lint has exited with $status although git does not work."; exit 1; }
+bash "$here/lint.sh" 0123456789 .. >../output || status=$?
+((status == 77)) || { echo "The lint has exited with $status without its commit."; exit 1; }

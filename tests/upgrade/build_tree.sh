@@ -7,7 +7,9 @@ set -euo pipefail
 
 commit=$1 part=$2 tree=$3
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-git cat-file -e "$commit^{commit}" || { echo "SKIPPED: this copy lacks the commit $commit; fetch the whole history."; exit 0; }
+# shellcheck source=/dev/null
+source tests/support/require_commit.sh
+require_commit "$commit"
 
 rm -rf "$tree" && mkdir -p "$tree"
 git archive "$commit" | tar --extract --directory "$tree"

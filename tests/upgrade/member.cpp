@@ -1,14 +1,18 @@
-// A service with the router, the cache and ownership, which rolling_test.py builds against two
-// versions of lifering. It may thus use only the interface of the older one.
+// A service with the router, the cache, ownership and a handoff map, which rolling_test.py builds
+// against several versions of lifering. It may thus use only the interface of the oldest one.
 //
 //   GET /cached    the cached value of the key in X-Key. Each load appends a line to DATA/loads.
 //   POST /count    increments the key's counter, which is in memory until its holder releases it.
+//   POST /move     increments a counter in the handoff map, which release 0.1.0 lacks.
 #include <cstdlib>
 #include <fstream>
 #include <iostream>
 #include <lifering/cache.hpp>
 #include <lifering/http.hpp>
 #include <lifering/ownership.hpp>
+#if __has_include(<lifering/handoff_map.hpp>)
+#include <lifering/handoff_map.hpp>
+#endif
 
 #include "local_server.hpp"
 
@@ -61,6 +65,22 @@ int main() try {
   server.Post("/count", [&](const httplib::Request& request, httplib::Response& response) {
     count(cluster, keys, request.get_header_value("X-Key"), response);
   });
+#if __has_include(<lifering/handoff_map.hpp>)
+  lifering::handoff_map<long> counters(
+      cluster, {.name = "counters"},
+      {.save = [](long value) { return std::to_string(value); },
+       .restore = [](std::string_view bytes) { return std::stol(std::string(bytes)); }});
+  server.Post("/move", [&](const httplib::Request& request, httplib::Response& response) {
+    const std::string key = request.get_header_value("X-Key");
+    auto held = counters.lock(key);
+    if (held.error() == lifering::errc::not_owner) {
+      response.status = 421;
+      return response.set_header("Lifering-Key", key);
+    }
+    lifering::handoff_lock<long> counter = std::move(held).or_throw();
+    response.set_content(std::to_string(++(counter.has_value() ? *counter : counter.emplace(0))), "text/plain");
+  });
+#endif
   const local_server local(server, 32);
   const lifering::http_router router(
       cluster, {.server = local.address(),

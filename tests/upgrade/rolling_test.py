@@ -1,4 +1,4 @@
-"""Rolls clusters from the previous release to the working tree and back, under traffic, with the changelog's steps alone.
+"""Rolls clusters from a release to the working tree and back, under traffic, with the changelog's steps alone.
 
     rolling_test.py OLD_PROGRAMS NEW_PROGRAMS [CLASS[.CASE]]
 
@@ -30,8 +30,9 @@ KEYS = [f"key{n}" for n in range(200)]
 TOKEN = secrets.token_hex(16)
 numbers = itertools.count(1)
 
-# The steps of the changelog for a cluster without an encryption key.
-UPGRADE_STEPS = {"LIFERING_ALLOW": "10.9.0.0/24,127.0.0.1,::1", "LIFERING_ALLOW_CLIENTS": "10.9.0.0/24"}
+# Release 0.2.0 has added the handoff map, and requires seeds and, without an encryption key, an allow list.
+IS_FIRST_RELEASE = not (OLD / "rate_limiter").exists()
+ALLOW_LISTS = {"LIFERING_ALLOW": "10.9.0.0/24,127.0.0.1,::1", "LIFERING_ALLOW_CLIENTS": "10.9.0.0/24"}
 
 
 def fetch(ip, port, path, method="GET", headers={}):
@@ -119,9 +120,10 @@ class Rollout(unittest.TestCase):
         return owners[0], {each["version"] for each in self.members[0].control("/members")["members"]}
 
     def roll_forward_and_back(self, upgrade_steps, **variables):
-        """The first member has no seeds until the upgrade."""
+        if not IS_FIRST_RELEASE:
+            variables.update(upgrade_steps)
         for member in self.members:
-            seeds = {"LIFERING_SEEDS": self.members[0].ip} if self.serving else {}
+            seeds = {"LIFERING_SEEDS": self.members[0].ip} if self.serving or not IS_FIRST_RELEASE else {}
             self.launch(member, OLD, **seeds, **variables)
         self.settle()
         for key, member in zip(KEYS, self.members * 3):
@@ -163,8 +165,9 @@ class Service(Rollout):
 
     def request(self, member, key):
         self.counts[key] += 1
-        expected = [(200, f"the value of {key}"), (200, str(self.counts[key]))]
-        got = [fetch(member.ip, 8080, path, method, {"X-Key": key}) for method, path in (("GET", "/cached"), ("POST", "/count"))]
+        calls = [("GET", "/cached"), ("POST", "/count")] + [("POST", "/move")] * (not IS_FIRST_RELEASE)
+        expected = [(200, f"the value of {key}")] + [(200, str(self.counts[key]))] * (len(calls) - 1)
+        got = [fetch(member.ip, 8080, path, method, {"X-Key": key}) for method, path in calls]
         return got != expected and (key, got, expected)
 
     def check_data(self):
@@ -174,7 +177,7 @@ class Service(Rollout):
         self.roll_forward_and_back({}, LIFERING_KEY_FILE=self.key_file())
 
     def test_without_encryption(self):
-        self.roll_forward_and_back(UPGRADE_STEPS)
+        self.roll_forward_and_back(ALLOW_LISTS)
 
 
 class CacheServer(Rollout):
@@ -198,7 +201,7 @@ class CacheServer(Rollout):
         pass  # A lost entry would have restarted its count.
 
     def test_without_encryption(self):
-        self.roll_forward_and_back(UPGRADE_STEPS)
+        self.roll_forward_and_back(ALLOW_LISTS)
 
 
 class Grpc(unittest.TestCase):
@@ -219,7 +222,7 @@ class Grpc(unittest.TestCase):
 
 
 if not (OLD / "upgrade_member").exists():
-    sys.exit("SKIPPED: the previous release has not been built")
+    sys.exit("SKIPPED: that release has not been built")
 namespaces.isolate()
 namespaces.make_bridge()
 unittest.main(argv=sys.argv[:1] + sys.argv[3:], verbosity=2)
