@@ -10,13 +10,14 @@
 #   cmake/install-deps.sh release        dependencies of tests/release.sh
 #   cmake/install-deps.sh kubernetes     dependencies of tests/kubernetes
 #
-# With --check, the script installs nothing, and fails if a package is missing.
+# It installs neither a compiler nor CMake, since those of most distributions are too old. If the ones on the path are, it
+# ends with a line that says what to do. With --check, the script installs nothing, and fails if a package is missing.
 # If you installed the dependencies in another way, set LIFERING_DEPS=present to skip the check and the installation.
 set -euo pipefail
 
 # Where releases differ in a package's name, a|b stands for the first that this one has.
 core=(
-  g++ cmake ninja-build libasio-dev 'libc-ares-dev|libcares-dev' libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev
+  binutils libc6-dev ninja-build libasio-dev 'libc-ares-dev|libcares-dev' libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev
   'pkg-config|pkgconf'
 )
 build=("${core[@]}" libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev libsqlite3-dev libtoml11-dev nlohmann-json3-dev)
@@ -24,7 +25,7 @@ build+=('libcurl4-openssl-dev|libcurl4-gnutls-dev')
 test=('catch2|libcatch2-dev' ccache python3)
 all=(
   clang-tidy-22 flake8 git mypy shellcheck
-  chromium clang-22 clang-format curl libbenchmark-dev libclang-rt-22-dev prometheus spin
+  chromium clang-22 clang-format-22 curl libbenchmark-dev libclang-rt-22-dev prometheus spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua lua5.3 lua5.4 'luajit2|luajit' wrk
   doxygen doxygen-awesome-css
@@ -43,7 +44,7 @@ kubernetes=(
 
 # The groups `core`, `build` and `test` by the names of Fedora, and of RHEL with EPEL.
 core_for_dnf=(
-  gcc-c++ cmake ninja-build asio-devel c-ares-devel protobuf-devel protobuf-lite-devel protobuf-compiler libsodium-devel
+  binutils glibc-devel ninja-build asio-devel c-ares-devel protobuf-devel protobuf-lite-devel protobuf-compiler libsodium-devel
   spdlog-devel pkgconf-pkg-config
 )
 build_for_dnf=("${core_for_dnf[@]}" xxhash-devel cli11-devel cpp-httplib-devel libcurl-devel libmicrohttpd-devel sqlite-devel json-devel)
@@ -76,6 +77,23 @@ done
 if [[ ${LIFERING_DEPS:-} == present ]]; then
   exit 0
 fi
+
+# is_at_least MINIMUM VERSION
+is_at_least() { [[ -n $2 ]] && printf '%s\n' "$1" "$2" | sort --version-sort --check=quiet; }
+
+check_toolchain() {
+  local compiler=${CXX:-c++} gcc clang cmake
+  # shellcheck disable=SC2086 # CXX may have arguments.
+  read -r gcc clang < <($compiler -E -P -x c++ - 2>/dev/null <<<'__GNUC__ __clang_major__' | tail -n 1) || true
+  cmake=$(cmake --version 2>/dev/null | sed -n 's/^cmake version //p') || true
+  local found="$compiler is GCC ${gcc:-}" minimum=16 major=${gcc:-}
+  [[ ${clang:-} != [0-9]* ]] || found="$compiler is Clang $clang" minimum=22 major=$clang
+  [[ -n $major ]] || found="$compiler is missing"
+  is_at_least "$minimum" "$major" && is_at_least 4.4 "$cmake" && return
+  log "$found, and cmake is ${cmake:-missing}, but the build requires GCC 16 or Clang 22, and CMake 4.4: put those first on the" \
+    "PATH or set CXX, or in a container with micromamba, run 'bash $(dirname "$0")/install-toolchain.sh'."
+}
+$only_check || trap check_toolchain EXIT
 
 if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
   if ((${#wanted_for_dnf[@]} > 0)) && rpm --query --whatprovides "${wanted_for_dnf[@]}" &>/dev/null; then
