@@ -8,7 +8,7 @@ add_custom_target(release_tests)
 # The tests that the full suite repeats under the sanitizers: the main tests of the libraries' threads and sockets, the fuzzers
 # and the random scenarios. The release suite runs the other tests under the sanitizers.
 set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_requests cache_basics cache_callbacks cache_drivers cache_node cluster_facade
-  control_stop "fuzz_[a-z_]+" grpc handoff_machine handoff_map http net ownership run sim.sweep state_map stress)
+  components control_stop "fuzz_[a-z_]+" grpc handoff_machine handoff_map http net ownership run sim.sweep state_map stress)
 list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 
 # The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.

@@ -1,8 +1,9 @@
-# What a service expects of the library: the header-only adapters for Asio and gRPC, and the handling of its deadlines.
+# What a service expects of the library: the header-only adapters for Asio and gRPC, and what all components have in common.
 
-if(LIFERING_CACHE AND LIFERING_CLIENT AND LIFERING_CONTROL AND LIFERING_OWNERSHIP)
-  lifering_test(timeouts SOURCES timeouts_test.cpp
-    LINKS lifering::client lifering::testing lifering::cache lifering::control lifering::ownership LABELS unit long WAITS)
+if(LIFERING_CACHE AND LIFERING_CLIENT AND LIFERING_CONTROL AND LIFERING_HTTP AND LIFERING_OWNERSHIP)
+  lifering_test(components SOURCES blocked_listener_test.cpp component_start_test.cpp timeouts_test.cpp
+    LINKS lifering::client lifering::testing lifering::balancer lifering::cache lifering::control lifering::http lifering::ownership
+    LABELS unit long WAITS)
 endif()
 
 if(LIFERING_CACHE)

@@ -18,8 +18,9 @@
 #include <list>
 
 #include "echo.grpc.pb.h"
-#include "internal/extension.hpp"
 #include "raw_grpc.hpp"
+#include "internal/member_diagnostics.hpp"
+#include "internal/operator_commands.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/thrown_by.hpp"
@@ -338,7 +339,7 @@ struct node {
 
   /// The fault that `lifering status` would report for this member.
   std::string fault() const {
-    const lifering::member_condition condition = lifering::extension(cluster).condition();
+    const lifering::member_condition condition = lifering::member_diagnostics(cluster).condition();
     return condition.is_degraded ? condition.component_reports : "";
   }
 
@@ -1099,7 +1100,7 @@ TEST_CASE("run() reports readiness, and completes the running calls after the le
                    });
     return ended_well.get() && status.SerializeAsString() == "\x08\x01";
   };
-  lifering::extension(all.b.cluster).stay_joining();
+  lifering::operator_commands(all.b.cluster).stay_joining();
   auto served = std::async(std::launch::async, [&] { return all.b.router.run(*all.b.server); });
   CHECK(eventually([&] { return all.b.cluster.readiness() && is_serving(); }));
   all.b.cluster.drain();

@@ -1,11 +1,11 @@
 // Any bytes on a secure channel: at either end, at each step of the handshake, and both with and
 // without an encryption key. The first byte is the size of the pieces in which the others arrive.
-#include "cache/wire/secure_channel.hpp"
 
 #include <utility>
 #include <vector>
 
 #include "fuzz/fuzz_target.hpp"
+#include "wire/encryption/secure_channel.hpp"
 
 namespace lifering::fuzz {
 namespace {
@@ -13,10 +13,10 @@ namespace {
 using frames = std::vector<std::string>;
 using keyring_ptr = std::shared_ptr<const keyring>;
 
-constexpr cache_detail::channel_protocol fuzzed_protocol{"fuzz", "fuzz", 1, 1, 1, SIZE_MAX};
+constexpr wire::channel_protocol fuzzed_protocol{"fuzz", "fuzz", 1, 1, 1, SIZE_MAX};
 constexpr int handshake_steps = 3;
 
-frames receive_all(cache_detail::secure_channel& end, std::string_view bytes,
+frames receive_all(wire::secure_channel& end, std::string_view bytes,
                    std::size_t piece_size) {
   frames all;
   std::string unread;
@@ -40,9 +40,9 @@ struct connection {
     }
   }
 
-  cache_detail::secure_channel dialer, acceptor;
-  cache_detail::secure_channel* sender = &dialer;
-  cache_detail::secure_channel* receiver = &acceptor;
+  wire::secure_channel dialer, acceptor;
+  wire::secure_channel* sender = &dialer;
+  wire::secure_channel* receiver = &acceptor;
 };
 
 void check_forged_bytes(const keyring_ptr& keys, std::string_view bytes, std::size_t piece_size) {

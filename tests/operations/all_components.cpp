@@ -17,7 +17,7 @@
 #include <thread>
 #include <vector>
 
-#include "internal/extension.hpp"
+#include "internal/segments.hpp"
 
 namespace {
 
@@ -74,7 +74,7 @@ int main(int argc, char** argv) {
   instance b(options, leases->connect());
 
   while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
-         !lifering::extension(a.cluster).claim({1}, true))
+         !lifering::claim_segments(a.cluster, {1}, true))
     std::this_thread::sleep_for(100ms);
 
   // While b drains, its guards keep the move of their shards waiting.

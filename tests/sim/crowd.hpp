@@ -19,7 +19,7 @@ class crowd final : observer {
   /// Begins with a formed cluster. A member publishes its rings at most once in
   /// `ring_coalescing_time`.
   crowd(member_id size, std::uint64_t seed,
-        duration ring_coalescing_time = extension::ring_coalescing_time());
+        duration ring_coalescing_time = default_coalescing_time);
 
   sim::cluster all;
 

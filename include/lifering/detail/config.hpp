@@ -8,7 +8,7 @@
 #include <iosfwd>
 
 #define LIFERING_VERSION_MAJOR 0
-#define LIFERING_VERSION_MINOR 1
+#define LIFERING_VERSION_MINOR 2
 #define LIFERING_VERSION_PATCH 0
 
 // LIFERING_API exports a symbol from the shared library. It is empty for the static library, so

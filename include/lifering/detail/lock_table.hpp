@@ -18,6 +18,7 @@
 #include <future>
 #include <iterator>
 #include <lifering/detail/secret_hash.hpp>
+#include <lifering/detail/timeout.hpp>
 #include <lifering/error.hpp>
 #include <lifering/pending_lock.hpp>
 #include <list>
@@ -31,6 +32,7 @@
 
 namespace lifering::state_detail {
 
+using detail::bounded;
 using std::chrono::milliseconds;
 
 /// Reading std::chrono::steady_clock would cost about as much as the lookup itself.
@@ -38,11 +40,6 @@ inline milliseconds coarse_now() noexcept {
   ::timespec time{};
   ::clock_gettime(CLOCK_MONOTONIC_COARSE, &time);
   return std::chrono::seconds(time.tv_sec) + milliseconds(time.tv_nsec / 1'000'000);
-}
-
-/// Limits a duration, so that adding it to a time can't overflow.
-inline milliseconds bounded(milliseconds time) noexcept {
-  return std::clamp<milliseconds>(time, milliseconds(0), std::chrono::years(100));
 }
 
 [[noreturn]] inline void abort_with(const char* line) noexcept {

@@ -1,26 +1,22 @@
 // The thread and the I/O around the balancer's state machine (machine.hpp). It runs the balancing
 // rounds, passes on the queries of peers and each new ring, and reports metrics.
 #include <algorithm>
-#include <condition_variable>
 #include <functional>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
-#include <lifering/cluster/routing.hpp>
 #include <lifering/detail/throw_if.hpp>
-#include <thread>
 #include <utility>
 
 #include "balancer/counter.hpp"
 #include "balancer/machine.hpp"
 #include "base/option_checks.hpp"
 #include "base/system/clock_and_seed.hpp"
-#include "base/system/fork.hpp"
 #include "base/text.hpp"
 #include "base/threads/mutex.hpp"
-#include "base/threads/thread.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
+#include "internal/member_diagnostics.hpp"
+#include "internal/segments.hpp"
 
 namespace lifering {
 
@@ -34,8 +30,8 @@ std::optional<problem> balancer_options::validate() const {
   return check.result();
 }
 
-/// The balancer's implementation: the thread, the listeners and the lock around its state machine.
-class balancer::balancer_driver : component {
+/// The balancer's implementation: the thread and the lock around its state machine.
+class balancer::balancer_driver final : component {
  public:
   balancer_driver(cluster& member, const balancer_options& options)
       : cluster_(member),
@@ -44,40 +40,24 @@ class balancer::balancer_driver : component {
         query_timeout_(
             balancer_detail::query_timeout(monitor(member).settings().protocol.probe_timeout)),
         counter_(monitor(member).settings().placement),
-        machine_(name_, options, base::rng(base::random_seed())) {
-    extension(member).attach(*this);
-    extension(member).on_operator_query(
-        *this, std::string(balancer_detail::operator_topic),
-        std::bind_front(&balancer_driver::handle_operator_query, this));
-    listeners_ = {
-        messenger(member).on_query(std::string(balancer_detail::topic),
-                                   [this](const incoming_query& query) { handle_query(query); }),
-        member.on_event([this](const event&) {
-          const base::unique_lock lock(mutex_);
-          if (!machine_.awaits_ring()) return;
-          machine_.ring_changed(ring());
-          publish_claims();
-        })};
-    thread_ = base::start_thread("lifering-weigh", [this] { run(); });
+        machine_(name_, options, base::rng(base::random_seed())),
+        host_(member, *this) {
+    host_.on_query(std::string(balancer_detail::operator_topic),
+                   std::bind_front(&balancer_driver::handle_operator_query, this));
+    host_.on_query(std::string(balancer_detail::topic),
+                   std::bind_front(&balancer_driver::handle_query, this));
+    host_.start("lifering-weigh", [this] { return advance(); });
   }
 
   ~balancer_driver() override {
-    for (const listener& each : listeners_)
-      each.remove();
-    extension(cluster_).detach(*this);
-    {
-      const base::unique_lock lock(mutex_);
-      is_stopping_ = true;
-    }
-    wake_.notify_one();
-    thread_.join();
+    host_.stop();
     // Give back the segments that we have taken from peers. That fails only if the member has
     // stopped, and then it no longer matters.
     if (published_claims_ != balancer_detail::wanted_claims{})
-      static_cast<void>(extension(cluster_).claim({}));
+      static_cast<void>(claim_segments(cluster_, {}));
   }
 
-  const base::fork_detector process{};
+  bool is_forked_child() const noexcept { return host_.is_forked_child(); }
 
   void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
 
@@ -88,7 +68,6 @@ class balancer::balancer_driver : component {
   }
 
  private:
-  using clock = std::chrono::steady_clock;
   static constexpr std::size_t hottest_tenants_shown = 10;
 
   /// One of our busiest segments, for the metrics. `name` is one of the keys requested in it.
@@ -98,69 +77,87 @@ class balancer::balancer_driver : component {
     double load;
   };
 
+  void on_view_change() override { host_.wake(); }
+
+  base::time_point advance() {
+    const base::unique_lock lock(mutex_);
+    const cluster_view current = host_.view();
+    if (machine_.awaits_ring()) {
+      machine_.ring_changed(current.ring);
+      publish_claims();
+    }
+    if (is_querying_) return base::never;
+    const base::time_point now = base::steady_now();
+    if (now >= round_start_ + interval_) {
+      begin_round(current.ring, now);
+    } else if (now >= pause_query_at_) {
+      fetch_pause_command(current.members);
+    }
+    return std::min(round_start_ + interval_, pause_query_at_ > now ? pause_query_at_ : base::never);
+  }
+
   /// Until the first round, keeps polling our peers to learn whether the operator has paused
   /// balancing. The pause is stored only in the memory of members. A rolling restart can replace
   /// all of them in less than one round, so a new member that waited for its first round could miss
   /// the pause.
-  void fetch_pause_command(clock::time_point first_round) {
-    std::chrono::milliseconds retry_after{100};
-    base::unique_lock lock(mutex_);
-    const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
-    while (clock::now() < first_round) {
-      std::vector<std::string> peers;
-      for (const member& each : cluster_.members())
-        if (each.name != name_) peers.push_back(each.name);
-      if (!peers.empty()) {
-        question request = machine_.make_pause_query(std::move(peers));
-        lock.unlock();
-        const query_result replies =
-            messenger(cluster_).query(std::move(request), query_timeout_).value_or(query_result{});
-        lock.lock();
-        if (machine_.learn_pause_command(replies)) return;
-        // No peer has responded. Perhaps none runs a balancer, so we query less often.
-        retry_after *= 2;
-      }
-      if (wake_.wait_until(lock, std::min(clock::now() + retry_after, first_round), is_stopping))
-        return;
-    }
+  void fetch_pause_command(const member_list& members) LIFERING_REQUIRES(mutex_) {
+    std::vector<std::string> peers;
+    for (const member& each : members)
+      if (each.name != name_) peers.push_back(each.name);
+    if (peers.empty()) return;
+    send(machine_.make_pause_query(std::move(peers)), &balancer_driver::learn_pause_command);
   }
 
-  void run() {
-    auto round_start = clock::now();
-    fetch_pause_command(round_start + interval_);
-    base::unique_lock lock(mutex_);
-    const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
-    while (!wake_.wait_until(lock, round_start + interval_, is_stopping)) {
-      const auto now = clock::now();
-      const std::chrono::duration<double> elapsed = now - std::exchange(round_start, now);
-      auto counted = counter_.collect(elapsed.count());
-      update_hottest_tenants(counted);
-      update_pause();
-      machine_.set_warming_up(extension(cluster_).warming_up());
-      const bool was_rejecting = machine_.backoff().rejecting_rounds() > 0;
-      auto request = machine_.begin_round(ring(), counted.loads);
-      // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
-      // Runbook: far less load than expected
-      if (!was_rejecting && machine_.backoff().rejecting_rounds() > 0)
-        extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
-      for (publish_claims(); request && !is_stopping_; publish_claims()) {
-        lock.unlock();  // We keep responding to peers while we wait for their responses.
-        const query_result replies =
-            messenger(cluster_).query(*std::move(request), query_timeout_).value_or(query_result{});
-        lock.lock();
-        request = machine_.resume(ring(), replies);
-      }
-    }
+  void learn_pause_command(const query_result& replies) LIFERING_REQUIRES(mutex_) {
+    // If no peer has responded, perhaps none runs a balancer, so we query less often.
+    pause_query_interval_ *= 2;
+    pause_query_at_ = machine_.learn_pause_command(replies)
+                          ? base::never
+                          : base::steady_now() + pause_query_interval_;
   }
 
-  ring_snapshot ring() const { return routing(cluster_).snapshot(); }
+  void begin_round(const ring_snapshot& current, base::time_point now) LIFERING_REQUIRES(mutex_) {
+    pause_query_at_ = base::never;
+    const std::chrono::duration<double> elapsed = now - std::exchange(round_start_, now);
+    auto counted = counter_.collect(elapsed.count());
+    update_hottest_tenants(counted);
+    update_pause();
+    machine_.set_warming_up(member_diagnostics(cluster_).warming_up());
+    const bool was_rejecting = machine_.backoff().rejecting_rounds() > 0;
+    auto request = machine_.begin_round(current, counted.loads);
+    // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
+    // Runbook: far less load than expected
+    if (!was_rejecting && machine_.backoff().rejecting_rounds() > 0)
+      log_of(cluster_)(log_level::warning, "The balancer " + describe_backoff());
+    publish_claims();
+    if (request) send(*std::move(request), &balancer_driver::resume_round);
+  }
+
+  void resume_round(const query_result& replies) LIFERING_REQUIRES(mutex_) {
+    auto request = machine_.resume(ring(), replies);
+    publish_claims();
+    if (request) send(*std::move(request), &balancer_driver::resume_round);
+  }
+
+  /// Calls `then` with the replies, under the lock.
+  void send(question request, void (balancer_driver::*then)(const query_result&))
+      LIFERING_REQUIRES(mutex_) {
+    is_querying_ = true;
+    host_.query(std::move(request), query_timeout_, [this, then](const auto& replies) {
+      const base::unique_lock lock(mutex_);
+      is_querying_ = false;
+      (this->*then)(replies.value_or(query_result{}));
+    });
+  }
+
+  ring_snapshot ring() const { return cluster_.ring().keep(); }
 
   /// Pauses balancing if the application requests it, or if the lease store of lifering::ownership
   /// is slow. With a slow store the leases can't follow the segments that we move, so clients would
   /// be sent to a member that can't serve their keys yet. We would also back off, because the
   /// accepted load wouldn't arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
-    const auto reports = extension(cluster_).component_reports();
+    const auto reports = member_diagnostics(cluster_).component_reports();
     const auto is_slow = [](const auto& each) { return each.second.moves_are_slow; };
     machine_.set_paused(is_paused_by_application_ || std::ranges::any_of(reports, is_slow));
     const auto declines_keys = [](const auto& each) { return each.second.declines_keys; };
@@ -185,7 +182,7 @@ class balancer::balancer_driver : component {
       machine_.set_cluster_paused(query.payload == "pause");
       // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
       // Runbook: Control request
-      extension(cluster_).log(log_level::warning, "Control request from the member " +
+      log_of(cluster_)(log_level::warning, "Control request from the member " +
                                                       base::quoted(query.from) + " at " +
                                                       query.source.to_string() + ": " +
                                                       query.payload + " the balancer.");
@@ -214,7 +211,7 @@ class balancer::balancer_driver : component {
   bool publish_claims() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
     if (wanted == published_claims_) return true;
-    if (!extension(cluster_).claim(wanted.segments, wanted.claims_only)) return false;
+    if (!claim_segments(cluster_, wanted.segments, wanted.claims_only)) return false;
     published_claims_ = std::move(wanted);
     return true;
   }
@@ -300,11 +297,12 @@ class balancer::balancer_driver : component {
   balancer_detail::wanted_claims published_claims_ LIFERING_GUARDED_BY(mutex_);
   std::vector<tenant> hottest_tenants_ LIFERING_GUARDED_BY(mutex_);  ///< Sorted by falling load.
   bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;
+  base::time_point round_start_ LIFERING_GUARDED_BY(mutex_) = base::steady_now();
+  base::time_point pause_query_at_ LIFERING_GUARDED_BY(mutex_){};
+  base::duration pause_query_interval_ LIFERING_GUARDED_BY(mutex_) = std::chrono::milliseconds(100);
+  bool is_querying_ LIFERING_GUARDED_BY(mutex_) = false;
 
-  std::condition_variable wake_;
-  std::vector<listener> listeners_;
-  std::jthread thread_;
+  host host_;
 };
 
 balancer::balancer(cluster& member, balancer_options options) {
@@ -318,7 +316,7 @@ balancer::balancer(cluster& member, balancer_options options) {
 }
 
 balancer::~balancer() {
-  if (driver_->process.is_forked_child()) base::leak_on_purpose(std::move(driver_));
+  if (driver_->is_forked_child()) base::leak_on_purpose(std::move(driver_));
 }
 
 void balancer::count(std::string_view key, std::uint32_t cost) noexcept {

@@ -4,7 +4,7 @@
 lifering_layer(cache_shards
   SOURCES store/compacting_pool.cpp store/eviction_policy.cpp store/item.cpp store/item_table.cpp store/memory_store.cpp
     store/slot_stack.cpp
-    wire/codec.cpp wire/framing.cpp wire/secure_channel.cpp
+    wire/codec.cpp wire/framing.cpp
     group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/census.cpp
     group/group_view.cpp group/lease.cpp group/route_table.cpp group/split_brain.cpp
     shards/forwarder.cpp shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp
@@ -19,7 +19,7 @@ lifering_layer(cache SOURCES driver/cache.cpp driver/cache_driver.cpp LINKS life
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
 if(BUILD_SHARED_LIBS)
-  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers>)
+  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers> $<TARGET_OBJECTS:lifering_wire_channel>)
 endif()
 lifering_companion(cache LINKS lifering::sodium)
 target_sources(lifering-cache PRIVATE ${lower_layers})

@@ -9,6 +9,7 @@
 #include <cstdio>
 #include <deque>
 #include <lifering/detail/throw_if.hpp>
+#include <lifering/detail/timeout.hpp>
 #include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>
@@ -124,8 +125,6 @@ class follower {
   }
 
   static constexpr auto never = steady_clock::time_point::min();
-  /// A longer timeout could overflow the clock.
-  static constexpr milliseconds max_wait = std::chrono::years(1);
 
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
@@ -439,7 +438,7 @@ table_view ring_client::ring() const noexcept {
 
 result<> ring_client::wait_for_table(milliseconds timeout) const {
   base::unique_lock lock(follower_->mutex);
-  follower_->confirmed.wait_for(lock, std::clamp(timeout, 0ms, follower::max_wait),
+  follower_->confirmed.wait_for(lock, detail::bounded(timeout),
                                 [this] { return age() != milliseconds::max(); });
   if (follower_->confirmed_at.load() != follower::never) return {};
   if (!follower_->last_error) return follower_->last_error;

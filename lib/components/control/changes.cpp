@@ -38,8 +38,8 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(local).running()) throw std::system_error(errc::stopped);
   const bool was_waiting = detail::lacks_members(local);
-  phase == member_phase::draining ? local.drain() : extension(local).uncordon();
-  const auto confirmed = wait ? extension(local).confirmed(timeout) : peer_confirmations{};
+  phase == member_phase::draining ? local.drain() : operator_commands(local).uncordon();
+  const auto confirmed = wait ? operator_commands(local).confirmed(timeout) : peer_confirmations{};
   // A timeout isn't thrown. `lagging` lists the members that have not confirmed the change, and we
   // report those below.
   if (confirmed.outcome.error() != errc::timed_out) confirmed.outcome.or_throw();
@@ -47,7 +47,7 @@ response post_drain_or_uncordon(context& shared, const request& req) {
   json body{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) body["lagging"] = lagging;
   if (phase == member_phase::draining) warn_of_outage(shared, local.self(), body);
-  const std::string distrust = extension(local).reason_to_distrust_ring();
+  const std::string distrust = member_diagnostics(local).reason_to_distrust_ring();
   const bool is_waiting = detail::lacks_members(local);
   const bool is_kept_out = distrust.starts_with("rejected") || is_waiting;
   if (phase == member_phase::serving && (is_kept_out || local.self().phase != phase)) {
@@ -66,7 +66,7 @@ response post_drain_or_uncordon(context& shared, const request& req) {
     return error_response(503, applied_but + base::name_list(lagging) + within + " ms", body);
   }
   while (wait) {
-    const member_condition condition = extension(local).condition();
+    const member_condition condition = member_diagnostics(local).condition();
     if (!condition.is_rebalancing) break;
     if (std::chrono::steady_clock::now() >= deadline || !monitor(local).running()) {
       const auto reports = " (" + condition.component_reports + ')';
@@ -87,7 +87,7 @@ response post_leave(context& shared, const request& req) {
     warn_of_outage(shared, shared.cluster.self(), body);
     return json_response(body);
   }
-  const auto left = extension(shared.cluster).leave(timeout);
+  const auto left = operator_commands(shared.cluster).leave(timeout);
   // Fail only if the member has not left, or has lost data while leaving. Other errors, such as
   // missing acknowledgments from peers, are ignored: the member has left all the same, and
   // retrying the request would change nothing.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/timeout.hpp>
 
 #include "control/json.hpp"
 
@@ -28,7 +29,8 @@ event_history::event_history(cluster& member)
     : max_members_(monitor(member).settings().limits.members +
                    monitor(member).settings().limits.tombstones),
       has_joined_(monitor(member).connectivity() == connectivity::joined),
-      subscription_(member, [this](const event& change) { record(change); }) {
+      host_(member, *this) {
+  host_.on_event([this](const event& change) { record(change); });
   const base::unique_lock lock(mutex_);
   const auto add = [this](const lifering::member& each) LIFERING_REQUIRES(mutex_) {
     members_.try_emplace(each.name,
@@ -82,8 +84,7 @@ std::string event_history::read(std::uint64_t& position, std::chrono::millisecon
     return events_.upper_bound(position) != events_.end();
   };
   base::unique_lock lock(mutex_);
-  constexpr std::chrono::milliseconds max_wait = std::chrono::years(1);  // Prevents an overflow.
-  if (wait.count() > 0) recorded_.wait_for(lock, std::min(wait, max_wait), has_unread);
+  if (wait.count() > 0) recorded_.wait_for(lock, detail::bounded(wait), has_unread);
   std::string text;
   for (auto each = events_.upper_bound(position); each != events_.end(); ++each) {
     text += each->second;

@@ -11,28 +11,16 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
+#include "internal/host.hpp"
 
 namespace lifering::control {
-
-/// An event listener that is removed when this object is destroyed.
-class subscription {
- public:
-  subscription(cluster& member, std::function<void(const event&)> function)
-      : listener_(member.on_event(std::move(function))) {}
-  ~subscription() { listener_.remove(); }
-  subscription(const subscription&) = delete;
-  subscription& operator=(const subscription&) = delete;
-
- private:
-  const lifering::listener listener_;
-};
 
 /// Records the events of a cluster for as long as this object exists. Thread-safe.
 ///
 /// All readers share one list of the latest `max_events` events, and each reader keeps only its
 /// position in it, so a slow reader costs no memory. A reader that falls too far behind misses
 /// events, and sees a gap in their numbers.
-class event_history {
+class event_history final : component {
  public:
   using time_point = std::chrono::system_clock::time_point;
   static constexpr std::size_t max_events = 1024;
@@ -80,8 +68,7 @@ class event_history {
   std::map<std::string, member_record> members_ LIFERING_GUARDED_BY(mutex_);
   /// Whether the connectivity is `joined`. Until then, a member that appears may be an old one.
   bool has_joined_ LIFERING_GUARDED_BY(mutex_);
-  /// Declared last, so that its listener runs only while the other fields exist.
-  const subscription subscription_;
+  host host_;
 };
 
 }  // namespace lifering::control

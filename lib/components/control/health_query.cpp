@@ -24,7 +24,7 @@ std::uint32_t view_checksum(const member_list& members) {
 }
 
 std::vector<endpoint> failing_configured_seeds(const cluster& local) {
-  const auto failing = extension(local).failing_seeds();
+  const auto failing = member_diagnostics(local).failing_seeds();
   std::vector<endpoint> found;
   for (const auto& [seed, addresses] : configured_seeds(local)) {
     for (const endpoint& address : addresses)
@@ -40,7 +40,7 @@ std::vector<endpoint> failing_configured_seeds(const cluster& local) {
 std::vector<endpoint> addresses_of_other_side(const cluster& local) {
   // A seed is tried again every few minutes, but an absent member with another transport is not.
   constexpr std::chrono::minutes max_seed_evidence_age{10};
-  auto evidence = extension(local).rejections();
+  auto evidence = member_diagnostics(local).rejections();
   std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
   if (evidence.empty()) return {};
   std::ranges::reverse(evidence);
@@ -117,7 +117,7 @@ class health_query {
   void wait_for_agreement() {
     using std::chrono::steady_clock;
     const auto deadline =
-        steady_clock::now() + query_timeout(local_, 0) + extension::ring_coalescing_time();
+        steady_clock::now() + query_timeout(local_, 0) + default_coalescing_time;
     while (!results_.differing.empty() &&
            steady_clock::now() + time_to_query_all(local_, results_.differing.size()) < deadline) {
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
@@ -127,7 +127,7 @@ class health_query {
   }
 
   void find_join_problem() {
-    auto pending = extension(local_).inspect(local_.self().address);
+    auto pending = member_diagnostics(local_).inspect(local_.self().address);
     const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0);
     results_.join_problem = await(pending, deadline).join_problem;
   }
@@ -145,7 +145,7 @@ class health_query {
       if (present != results_.members.end() && !results_.unresponsive.contains(present->name))
         continue;
       if (all.size() < max_inspections && is_inspectable(address))
-        all.emplace_back(address, extension(local_).inspect(address));
+        all.emplace_back(address, member_diagnostics(local_).inspect(address));
     }
     // A rejection takes only a round trip, so there is no need to wait long for an unreachable
     // host.
@@ -212,7 +212,7 @@ class health_query {
     for (const auto& [name, resp] : results_.responses)
       if (resp.view_checksum != our_view) results_.differing.insert(name);
     // A member that lacks its quorum empties its ring on purpose, which is no disagreement.
-    if (extension(local_).condition().is_below_quorum) return;
+    if (member_diagnostics(local_).condition().is_below_quorum) return;
     for (const auto& peer : rings.peers) {
       const auto found = results_.responses.find(peer.name);
       if (found != results_.responses.end() && found->second.condition.is_below_quorum) continue;
@@ -283,7 +283,7 @@ std::uint32_t absent_member_id(const member& gone) {
 }
 
 std::vector<member> absent_members(const cluster& local, absence_rule counted) {
-  auto absent = extension(local).missing();
+  auto absent = member_diagnostics(local).missing();
   if (counted == absence_rule::ever_failed) {
     const auto is_failed = [](const member& each) { return each.state == member_state::failed; };
     std::erase_if(absent, is_failed);
@@ -302,9 +302,9 @@ health_response own_absences(const cluster& local, absence_rule counted, std::si
   };
   for (const member& each : absent_members(local, counted))
     add(resp.absent_ids, each);
-  for (const member& each : extension(local).recently_failed())
+  for (const member& each : member_diagnostics(local).recently_failed())
     add(resp.keyless_ids, each);
-  for (const member& each : extension(local).unreplaced())
+  for (const member& each : member_diagnostics(local).unreplaced())
     if (each.state == member_state::failed) add(resp.lost_ids, each);
   return resp;
 }
@@ -317,7 +317,7 @@ void peer_service::handle_view_query(const incoming_query& query) {
       own_absences(cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed,
                    max_absent_ids);
   resp.view_checksum = view_checksum(members);
-  resp.condition = extension(cluster_).condition();
+  resp.condition = member_diagnostics(cluster_).condition();
   if (const auto suspects = addresses_of_other_side(cluster_); !suspects.empty())
     resp.other_side_at = suspects.front();
 

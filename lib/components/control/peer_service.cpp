@@ -8,25 +8,15 @@
 namespace lifering::control {
 
 peer_service::peer_service(cluster& member) : cluster_(member) {
-  extension(cluster_).attach(*this);
   const auto serve = [this](const char* name, auto method) {
-    extension(cluster_).on_operator_query(*this, name, std::bind_front(method, this));
+    host_.on_query(name, std::bind_front(method, this));
   };
-  try {
-    serve(topic::view, &peer_service::handle_view_query);
-    serve(topic::confirmed, &peer_service::handle_confirmed_query);
-    serve(topic::phase, &peer_service::handle_phase_query);
-    serve(topic::keys, &peer_service::handle_keys_query);
-    serve(topic::reach, &peer_service::handle_reach_query);
-    serve(topic::rejections, &peer_service::handle_rejections_query);
-  } catch (...) {  // No thread could be started.
-    extension(cluster_).detach(*this);
-    throw;
-  }
-}
-
-peer_service::~peer_service() {
-  extension(cluster_).detach(*this);
+  serve(topic::view, &peer_service::handle_view_query);
+  serve(topic::confirmed, &peer_service::handle_confirmed_query);
+  serve(topic::phase, &peer_service::handle_phase_query);
+  serve(topic::keys, &peer_service::handle_keys_query);
+  serve(topic::reach, &peer_service::handle_reach_query);
+  serve(topic::rejections, &peer_service::handle_rejections_query);
 }
 
 // Without encryption, queries for which this returns true are accepted only over TCP, because the
@@ -39,7 +29,7 @@ bool peer_service::changes_member(std::string_view query_topic, std::string_view
 }
 
 void peer_service::log_change(const incoming_query& query, const std::string& description) const {
-  extension(cluster_).log(log_level::warning, "Control request from the member " +
+  log_of(cluster_)(log_level::warning, "Control request from the member " +
                                                   base::quoted(query.from) + " at " +
                                                   query.source.to_string() + ": " + description);
 }
@@ -62,7 +52,7 @@ std::chrono::milliseconds query_timeout(const cluster& local) {
 
 seed_lookups configured_seeds(const cluster& local) {
   constexpr std::uint16_t default_port = 7946;
-  const seed_lookups resolved = extension(local).seeds();
+  const seed_lookups resolved = member_diagnostics(local).seeds();
   seed_lookups configured;
   for (const std::string& seed : monitor(local).settings().seeds) {
     if (const auto literal = endpoint::parse(seed, default_port)) {

@@ -11,7 +11,9 @@
 #include <string>
 
 #include "control/health_response.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
+#include "internal/member_diagnostics.hpp"
+#include "internal/operator_commands.hpp"
 
 namespace lifering::control {
 
@@ -31,12 +33,9 @@ inline constexpr char balancer[] = "lifering.balancer.operator";
 /// Handles the queries of other members for as long as it exists, concurrently, and
 /// on threads that the application can't block. Each handle_ function is defined in the source file
 /// of the route that sends the query.
-class peer_service : component {
+class peer_service final : component {
  public:
   explicit peer_service(cluster& member);
-  ~peer_service() override;
-  peer_service(const peer_service&) = delete;
-  peer_service& operator=(const peer_service&) = delete;
 
  private:
   /// Whether such a query alters this member's state, and so must not be accepted from a datagram
@@ -69,6 +68,7 @@ class peer_service : component {
   /// Until this time, routine health queries skip the test of UDP and TCP to our successor in the
   /// sorted member list, because that test has succeeded recently.
   std::atomic<std::chrono::steady_clock::time_point> skip_path_test_until_{};
+  host host_{cluster_, *this};
 };
 
 /// How long it takes to send a query once to each of that many members, since queries are

@@ -81,7 +81,7 @@ response get_held(context& shared, const request& req) {
   constexpr std::uint64_t max_limit = 1'000'000;
   const auto limit = static_cast<std::size_t>(number_parameter(req, "limit", 100, max_limit));
   auto groups = json::array();
-  for (const held_keys& service : extension(shared.cluster).list_held_keys(limit)) {
+  for (const held_keys& service : member_diagnostics(shared.cluster).list_held_keys(limit)) {
     auto rows = json::array();
     for (const held_key& each : service.keys) {
       rows.push_back({{"key", readable_key(each.key)},

@@ -19,7 +19,7 @@
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
 #include "control/table_feed.hpp"
-#include "internal/extension.hpp"
+#include "internal/internal_services.hpp"
 
 namespace lifering::control {
 

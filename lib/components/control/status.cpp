@@ -105,7 +105,7 @@ void peer_service::handle_phase_query(const incoming_query& query) {
   const bool drains = query.payload == "draining " + epoch;
   if (!drains && query.payload != "serving " + epoch) return query.respond("restarted").or_throw();
   log_change(query, drains ? "drain" : "uncordon");
-  drains ? cluster_.drain() : extension(cluster_).uncordon();
+  drains ? cluster_.drain() : operator_commands(cluster_).uncordon();
   query.respond("").or_throw();
 }
 
@@ -114,7 +114,7 @@ void peer_service::handle_confirmed_query(const incoming_query& query) {
   // Decline the query if its timeout is very long. A member can hold only a limited number of
   // pending queries, and this one could occupy a place for the whole timeout.
   if (!base::parse_number(query.payload, timeout_ms) || timeout_ms > max_timeout_ms) return;
-  const auto outcome = extension(cluster_).confirmed(std::chrono::milliseconds(timeout_ms));
+  const auto outcome = operator_commands(cluster_).confirmed(std::chrono::milliseconds(timeout_ms));
   query.respond(failure_reason(outcome).substr(0, query.max_response_size)).or_throw();
 }
 
@@ -128,7 +128,7 @@ result<> await_confirmation(cluster& local, const std::string& name,
   // have equal rings, which implies that they all have applied that member's change.
   const std::string reason = outcome.declined.empty()
                                  ? outcome.responses.at(name)
-                                 : failure_reason(extension(local).await_agreement(timeout));
+                                 : failure_reason(operator_commands(local).await_agreement(timeout));
   if (reason.empty()) return {};
   return failure(reason.starts_with(data_lost) ? errc::keys_lost : errc::timed_out, reason);
 }

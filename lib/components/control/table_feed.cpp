@@ -26,9 +26,6 @@ constexpr std::size_t max_cached_rings = 64;
 /// A table that no client has requested or waited for within this time may be dropped from the
 /// cache.
 constexpr std::chrono::seconds cache_idle_time{5};
-/// How often we recompute whether we are on the smaller side of a network partition. That depends
-/// on the list of failed members, which can change without any notice, so we have to poll.
-constexpr std::chrono::milliseconds minority_check_interval{250};
 
 /// Appends the text, with one byte for its length in front.
 void append_text(std::string& to, const std::string& text) {
@@ -93,7 +90,7 @@ bool is_in_minority(cluster& local, const member_list& members, const std::strin
     if (each.takes_keys(ring))
       (each.state == member_state::suspect ? lost : reachable).push_back(each.name);
   }
-  const auto gone = extension(local).unreplaced();
+  const auto gone = member_diagnostics(local).unreplaced();
   for (const member& each : gone) {
     if (each.state == member_state::failed && each.takes_keys(ring) && !members.find(each.name))
       lost.push_back(each.name);
@@ -138,22 +135,25 @@ table_request table_feed::parse_request(const request& req) const {
 }
 
 std::shared_ptr<const encoded_table> table_feed::current(const std::string& name) try {
-  if (const auto reason = extension(cluster_).reason_to_distrust_ring(); !reason.empty())
+  const std::uint64_t view_changes = view_changes_;
+  cluster_view view = host_.view();
+  if (const auto reason = member_diagnostics(cluster_).reason_to_distrust_ring(); !reason.empty())
     return error_table(503, "this member is " + reason + "; try another member");
   const base::unique_lock lock(mutex_);
   // If no member offers the named service, we serve one shared empty table. Otherwise requests with
   // made-up names could fill the cache.
   const auto offers = [&name](const member& each) { return each.services.contains(name); };
   const bool exists =
-      name.empty() || cache_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
+      name.empty() || cache_.contains(name) || std::ranges::any_of(view.members, offers);
   if (exists && !make_room_for(name)) {
     return error_table(503, "clients are already watching the maximum of " +
                                 std::to_string(max_cached_rings) +
                                 " service rings on this member; try another member");
   }
-  const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
-  const auto members = cluster_.members();
-  const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
+  if (exists && !name.empty()) view = host_.view(name);
+  const ring_snapshot& ring = exists ? view.ring : empty_ring_;
+  const member_list& members = view.members;
+  const bool alone = view.connectivity == connectivity::alone;
   const bool has_custom_hash = ring.placement().hash != nullptr;
   if (ring.placement().kind != placement_kind::slots || has_custom_hash ||
       ring.size() > max_table_members) {
@@ -173,28 +173,52 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
   const bool is_unchanged =
       latest.encoded && latest.ring.fingerprint() == ring.fingerprint() &&
       std::to_address(latest.members.begin()) == std::to_address(members.begin());
-  if (is_unchanged && latest.requested_at < latest.checked_at + minority_check_interval)
-    return latest.encoded;
+  if (is_unchanged && latest.view_changes == view_changes) return latest.encoded;
   // The minority flag warns clients that we may be partitioned from most of the cluster, so that
   // another member may have a better table. An empty ring sets the flag too, because that is what a
   // new member has if it can't reach the serving members.
   const bool minority = alone || ring.empty() || is_in_minority(cluster_, members, name);
-  latest.checked_at = latest.requested_at;
+  latest.view_changes = view_changes;
   if (is_unchanged && latest.minority == minority) return latest.encoded;
-  // The table needs each ring node's address from the member list. That list is published a moment
-  // after the ring, so it may still lack a node. In that case we serve the previous table.
+  // After a failed build, the ring is older than the members, and the table would lack addresses.
   const auto is_in_member_list = [&](const ring_node* node) {
     const member* found = members.find(node->name);
     return found != nullptr && (name.empty() || found->services.contains(name));
   };
   if (!std::ranges::all_of(ring.nodes(), is_in_member_list))
     return latest.encoded ? latest.encoded : error_table(503, "the ring is changing; try again");
-  cached_table next{ring, members, minority, latest.requested_at, latest.checked_at};
+  cached_table next{ring, members, minority, latest.requested_at, view_changes};
   next.encode(latest, monitor(cluster_).settings().cluster);
   latest = std::move(next);
   return latest.encoded;
 } catch (const std::exception& error) {  // Memory has run out.
   return error_table(503, error.what());
+}
+
+void table_feed::on_view_change() {
+  base::unique_lock lock(changes_mutex_);
+  ++view_changes_;
+  lock.unlock();
+  changed_.notify_all();
+  on_change_();
+}
+
+std::chrono::milliseconds table_feed::max_sleep() const {
+  using namespace std::chrono_literals;
+  return std::max(max_protocol_lag - monitor(cluster_).protocol_lag(), 0ms) + 1ms;
+}
+
+response table_feed::await_response(const table_request& wanted) {
+  while (true) {
+    const std::uint64_t seen = view_changes_;
+    const auto encoded = current(wanted.ring);
+    if (const auto* resp = encoded->response_to(wanted)) return *resp;
+    const auto now = std::chrono::steady_clock::now();
+    if (now >= wanted.deadline) return {.status = 204};
+    base::unique_lock lock(changes_mutex_);
+    changed_.wait_until(lock, std::min(wanted.deadline, now + max_sleep()),
+                        [&] { return view_changes_ != seen; });
+  }
 }
 
 /// Returns whether the cache has room for the table of this ring. If the cache is full, first drops
@@ -241,13 +265,7 @@ void cached_table::encode(const cached_table& previous, std::string_view cluster
 /// application serves our routes from its own HTTP server. The built-in server suspends the
 /// connection instead.
 response get_table(context& shared, const request& req) {
-  constexpr std::chrono::milliseconds poll_interval{100};
-  const auto wanted = shared.tables.parse_request(req);
-  for (auto position = shared.events.newest();; shared.events.read(position, poll_interval)) {
-    const auto encoded = shared.tables.current(wanted.ring);
-    if (const auto* resp = encoded->response_to(wanted)) return *resp;
-    if (std::chrono::steady_clock::now() >= wanted.deadline) return {.status = 204};
-  }
+  return shared.tables.await_response(shared.tables.parse_request(req));
 }
 
 }  // namespace lifering::control

@@ -2,8 +2,11 @@
 // lib/protocols.md specifies the request and the format.
 #pragma once
 
+#include <atomic>
 #include <chrono>
+#include <condition_variable>
 #include <cstdint>
+#include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/control.hpp>
 #include <map>
@@ -13,6 +16,7 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
+#include "internal/host.hpp"
 
 namespace lifering::control {
 
@@ -46,29 +50,41 @@ struct cached_table {
   bool minority = false;
   /// When a client last requested this table. Idle tables are evicted from the cache.
   std::chrono::steady_clock::time_point requested_at{};
-  std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
+  std::uint64_t view_changes = 0;  ///< The feed's count when `minority` was last computed.
   std::shared_ptr<const encoded_table> encoded{};
 };
 
 /// Encodes the tables of a member's rings on demand. Thread-safe.
-class table_feed {
+class table_feed final : component {
  public:
-  explicit table_feed(cluster& member) : cluster_(member) {}
+  /// `on_change` is called when a result of current() may have become outdated. It must not block.
+  explicit table_feed(cluster& member, std::function<void()> on_change = [] {})
+      : cluster_(member), on_change_(std::move(on_change)), host_(member, *this) {}
 
   /// Parses the parameters of a request. Throws http_error for a request that this member can't
   /// serve.
   table_request parse_request(const request& req) const;
 
   /// Returns the encoded table of a ring, or an error response. The table is encoded again if the
-  /// ring or the member list differs from that of the last call, which takes some milliseconds. We
-  /// compare them instead of listening for events, because a slow listener can delay events.
+  /// ring or the member list differs from that of the last call, which takes some milliseconds.
   std::shared_ptr<const encoded_table> current(const std::string& ring);
 
+  /// For how long a caller may rely on `on_change`. A protocol that is stuck can't announce that.
+  std::chrono::milliseconds max_sleep() const;
+
+  /// Blocks until there is a response to the request.
+  response await_response(const table_request& wanted);
+
  private:
+  void on_view_change() override;
   /// Evicts idle tables if the cache is full. Returns whether the table of `ring` then fits.
   bool make_room_for(const std::string& ring) LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;
+  const std::function<void()> on_change_;
+  base::mutex changes_mutex_;  ///< Unlike `mutex_`, it is never held for long.
+  std::condition_variable changed_;
+  std::atomic<std::uint64_t> view_changes_{0};  ///< Changed only under `changes_mutex_`.
   const ring_snapshot empty_ring_ =
       hash_ring({.kind = placement_kind::slots, .segment_bits = 10}).snapshot();
   base::mutex mutex_;
@@ -76,6 +92,7 @@ class table_feed {
   std::map<std::string, cached_table> cache_ LIFERING_GUARDED_BY(mutex_);
   /// The empty table that is served for every service that no member offers.
   cached_table unknown_service_table_ LIFERING_GUARDED_BY(mutex_);
+  host host_;
 };
 
 }  // namespace lifering::control

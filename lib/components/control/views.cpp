@@ -65,7 +65,7 @@ struct member_row_writer {
 
   const context& shared;
   const std::vector<peer_status> peers = monitor(shared.cluster).agreement().peers;
-  const std::vector<member> recently_gone = extension(shared.cluster).missing();
+  const std::vector<member> recently_gone = member_diagnostics(shared.cluster).missing();
 };
 
 /// The fraction of all keys that each node of a ring owns, by the node's name.
@@ -242,7 +242,7 @@ response get_owner(context& shared, const request& req) {
   const auto count = static_cast<std::size_t>(number_parameter(req, "n", 3, max_owners));
   json body{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
   const auto ring = ring_parameter(shared, req);
-  const auto owners = extension(shared.cluster).owners(ring, key, count);
+  const auto owners = member_diagnostics(shared.cluster).owners(ring, key, count);
   for (const auto& each : owners)
     body["owners"].push_back(each.name);
   if (!owners.empty()) {
@@ -297,7 +297,7 @@ response get_metrics(context& shared, const request& req) {
 /// GET /services: the metrics of this member's components, such as the cache, as JSON.
 response get_services(context& shared, const request&) {
   auto rows = json::array();
-  for (const metric& each : extension(shared.cluster).component_metrics()) {
+  for (const metric& each : member_diagnostics(shared.cluster).component_metrics()) {
     const json::object_t labels(each.labels.begin(), each.labels.end());
     rows.push_back(
         {{"name", each.name}, {"help", each.help}, {"labels", labels}, {"value", each.value}});

@@ -169,7 +169,7 @@ class investigation {
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
-    auto pending = extension(cluster_).inspect(address);
+    auto pending = member_diagnostics(cluster_).inspect(address);
     if (listed_member) {
       auto peers = checking_peers_for(listed_member->name);
       if (listed_member->present()) peers.push_back(listed_member->name);
@@ -184,7 +184,7 @@ class investigation {
     if (inspected.advertised != address) {
       evidence.responds_as_advertised =
           is_inspectable(inspected.advertised) &&
-          await_inspection(extension(cluster_).inspect(inspected.advertised)).name ==
+          await_inspection(member_diagnostics(cluster_).inspect(inspected.advertised)).name ==
               inspected.name;
     }
     evidence.peers_to_us = query_peers(evidence.self.name, checking_peers_for(inspected.name));
@@ -316,7 +316,7 @@ void peer_service::handle_reach_query(const incoming_query& query) {
 std::optional<reachability> peer_service::try_to_reach(const std::string& name) const {
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return std::nullopt;
-  const auto found = extension(cluster_).inspect(known->address).get();
+  const auto found = member_diagnostics(cluster_).inspect(known->address).get();
   if (!found || found->udp == errc::busy) return std::nullopt;
   return found->name == name ? reachability_of(*found) : reachability{};
 }
@@ -325,7 +325,7 @@ std::optional<reachability> peer_service::try_to_reach(const std::string& name) 
 /// The response has a size limit, so the rejections of the name in the query come first, and rows
 /// that do not fit are left out.
 void peer_service::handle_rejections_query(const incoming_query& query) {
-  auto all = extension(cluster_).rejections();
+  auto all = member_diagnostics(cluster_).rejections();
   std::ranges::reverse(all);
   std::stable_partition(all.begin(), all.end(),
                         [&](const auto& each) { return each.name == query.payload; });
@@ -351,7 +351,7 @@ response get_why(context& shared, const request& req) {
     throw http_error(
         400, "invalid target " + base::quoted(target) + ": expected a member name or HOST:PORT");
   // The members ignore a process that waits for its name, which would look like a firewall.
-  const auto incumbent = extension(shared.cluster).incumbent();
+  const auto incumbent = member_diagnostics(shared.cluster).incumbent();
   const auto all = incumbent ? std::vector{waiting_finding(shared.cluster.self(), *incumbent)}
                              : investigation(shared, target).run();
   auto findings = json::array();

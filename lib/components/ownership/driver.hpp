@@ -2,10 +2,10 @@
 // and connects them to the store, the cluster and the application's handlers. It decides nothing.
 #pragma once
 
+#include <atomic>
 #include <condition_variable>
 #include <lifering/detail/operation.hpp>
 #include <lifering/ownership.hpp>
-#include <map>
 #include <memory>
 #include <string>
 #include <thread>
@@ -14,10 +14,11 @@
 
 #include "base/limited_log.hpp"
 #include "base/system/clock_and_seed.hpp"
-#include "base/system/fork.hpp"
+#include "base/threads/mailbox.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
-#include "internal/extension.hpp"
+#include "base/wait_table.hpp"
+#include "internal/host.hpp"
 #include "ownership/key_machine.hpp"
 #include "ownership/leases.hpp"
 
@@ -44,7 +45,7 @@ struct access {
 
 /// Runs the state machines of one `ownership` object. A handler or a store call may still hang
 /// after stop(). Its thread then keeps this object alive, and no longer touches the cluster.
-class ownership_driver : component, public std::enable_shared_from_this<ownership_driver> {
+class ownership_driver final : component, public std::enable_shared_from_this<ownership_driver> {
  public:
   /// The completion of a call of enter().
   using receiver = std::shared_ptr<async_detail::completion<result<entry>>>;
@@ -59,7 +60,7 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   void stop();
 
   /// Whether this process was forked from the one that has our threads.
-  bool is_in_forked_child() const { return fork_detector_.is_forked_child(); }
+  bool is_in_forked_child() const { return host_.is_forked_child(); }
 
   const cluster& members() const { return cluster_; }
 
@@ -96,29 +97,31 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   time_point complete_balance_waits(time_point now) LIFERING_REQUIRES(mutex_);
   void log(std::vector<notice>& notices, time_point now) LIFERING_REQUIRES(mutex_);
 
-  /// The loop of the thread that makes the calls of the lease store that `leases_` requests.
-  void run_store_calls();
+  /// The step of the thread that makes the calls of the lease store that `leases_` requests.
+  time_point call_store();
   store_reply perform(const store_request& request);
-  /// The loop of the thread that advances the key state machine whenever its next deadline comes.
-  void run_deadlines();
 
-  /// The loop of the thread that exchanges state with the cluster.
-  void run_gossip();
-  void wake_gossip();
-  void send_holder_query(const std::string& name, milliseconds timeout);
+  /// The step of the host's thread, which advances the state machines at their deadlines, and
+  /// exchanges their state with the cluster.
+  time_point advance();
+  void exchange_soon();
+  void exchange_with_cluster();
+  /// Sends the notifications and queries that `leases_` requests.
+  void send_queries() LIFERING_REQUIRES(mutex_);
   /// Passes the cluster's current member list to `leases_`.
   void read_view(time_point now) LIFERING_REQUIRES(mutex_);
   /// Replaces our entries in member::services, which gossip spreads.
-  void publish(service_map entries);
+  void advertise(const service_map& entries);
   /// Reports to the cluster whether this component is ready and healthy.
   void report(time_point now) LIFERING_REQUIRES(mutex_);
   ownership_status describe(time_point now) const LIFERING_REQUIRES(mutex_);
 
+  void on_view_change() override { exchange_soon(); }
+  void on_tick() override { exchange_soon(); }  ///< The report has counts that any request changes.
   void on_leave(milliseconds timeout) override;
   void add_metrics(std::vector<metric>& all) override;
   std::optional<held_keys> list_keys(std::size_t limit) override;
 
-  const base::fork_detector fork_detector_{};
   cluster& cluster_;
   const std::shared_ptr<lease_store> store_;
   const ownership_handlers handlers_;
@@ -135,11 +138,11 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   base::limited_log<notice::kind> log_ LIFERING_GUARDED_BY(mutex_);
   /// The pending calls of enter().
   std::unordered_map<request_id, receiver> waiting_enters_ LIFERING_GUARDED_BY(mutex_);
-  /// The pending calls of wait_balanced(), with their deadlines.
-  std::map<request_id, std::pair<time_point, balance_receiver>> balance_waits_
+  /// The pending calls of wait_balanced().
+  base::wait_table<std::pair<request_id, balance_receiver>> balance_waits_
       LIFERING_GUARDED_BY(mutex_);
   request_id last_request_id_ LIFERING_GUARDED_BY(mutex_) = 0;
-  /// When the deadline thread must next advance the state machine `keys_`.
+  /// When the host's thread must next advance the state machine `keys_`.
   time_point keys_deadline_ LIFERING_GUARDED_BY(mutex_){};
   /// The cluster's member list as read_view() last saw it.
   member_list last_members_ LIFERING_GUARDED_BY(mutex_);
@@ -148,22 +151,20 @@ class ownership_driver : component, public std::enable_shared_from_this<ownershi
   /// Whether we report this component as ready. It is set permanently once we may first acquire
   /// shards.
   bool is_ready_ LIFERING_GUARDED_BY(mutex_) = false;
-  /// The gossip thread must run again, because a store call has ended or the cluster had an event.
-  bool must_run_gossip_ LIFERING_GUARDED_BY(mutex_) = false;
+  announcement announced_ LIFERING_GUARDED_BY(mutex_);  ///< As of the last drive().
   bool is_calling_store_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
-  std::condition_variable store_wakeup_;
-  std::condition_variable deadline_wakeup_;
-  std::condition_variable gossip_wakeup_;
   std::condition_variable state_changed_;  ///< Wakes stop() whenever the state machines have run.
 
-  service_map published_;  ///< Our entries in member::services. Only one thread at a time uses it.
-  bool has_failed_to_publish_ = false;  ///< Used only together with `published_`.
-  std::vector<listener> listeners_;
+  std::atomic<bool> must_exchange_{true};
+  // Only the host's thread uses these two.
+  service_map advertised_;  ///< Our entries in member::services. Empty after a failure.
+  bool has_failed_to_advertise_ = false;
+
   base::thread_pool workers_{"lifering-keys"};
+  base::mailbox store_mailbox_;
   std::jthread store_thread_;
-  std::jthread deadline_thread_;
-  std::jthread gossip_thread_;
+  host host_;
 };
 
 }  // namespace lifering::ownership_detail

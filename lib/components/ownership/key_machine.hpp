@@ -31,7 +31,7 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
-#include "internal/extension.hpp"
+#include "internal/component.hpp"
 #include "ownership/handler_lanes.hpp"
 #include "ownership/key_tenure.hpp"
 #include "ownership/leases.hpp"

@@ -6,7 +6,6 @@
 #include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
-#include "internal/extension.hpp"
 #include "ownership/driver.hpp"
 
 namespace lifering {
@@ -36,7 +35,7 @@ bool try_enter(ownership_driver& driver, std::string_view key, result<entry>& en
 
 pending_call enter_and_call(ownership_driver& driver, std::string_view key, milliseconds timeout,
                             callback<result<entry>>& done) {
-  const auto& thread = extension(driver.members()).callbacks();
+  const auto& thread = callbacks_of(driver.members());
   if (result<entry> entered = entry(); try_enter(driver, key, entered))
     return base::complete_inline(thread, done, std::move(entered));
   return base::complete_async(thread, done,
@@ -117,9 +116,12 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
 
 ownership::~ownership() {
   // In a forked child our threads don't exist and can't be joined, so the driver is leaked.
-  if (driver_->is_in_forked_child()) return;
+  if (driver_->is_in_forked_child()) {
+    base::leak_on_purpose(std::move(driver_));
+    return;
+  }
   driver_->stop();
-  extension(driver_->members()).callbacks()->flush();
+  callbacks_of(driver_->members())->flush();
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
@@ -158,7 +160,7 @@ result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
 }
 
 pending_call ownership::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
-  return base::complete_async(extension(driver_->members()).callbacks(), done,
+  return base::complete_async(callbacks_of(driver_->members()), done,
                               [&](auto to) { driver_->wait_balanced(timeout, std::move(to)); });
 }
 

@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "internal/extension.hpp"
+#include "internal/segments.hpp"
 #include "ring/hashing/mix64.hpp"
 
 namespace lifering::ownership_detail {

@@ -8,12 +8,13 @@ lifering_layer(lifecycle
 lifering_messages(messages cluster condition)
 lifering_layer(cluster
   SOURCES
-    api/cluster.cpp api/extension.cpp api/forwarding_proof.cpp api/health_check.cpp api/messenger.cpp api/monitor.cpp
-    api/routing.cpp api/run.cpp driver.cpp
-    components.cpp log_queue.cpp loop_thread.cpp network_options.cpp options.cpp pending_calls.cpp signals.cpp
+    api/cluster.cpp api/forwarding_proof.cpp api/health_check.cpp api/host.cpp api/member_diagnostics.cpp api/messenger.cpp
+    api/monitor.cpp api/operator_commands.cpp api/routing.cpp api/run.cpp api/segments.cpp driver.cpp
+    components.cpp log_queue.cpp loop_thread.cpp network_options.cpp options.cpp pending_calls.cpp query_router.cpp
+    run_state.cpp signals.cpp
     to_string.cpp validation.cpp files/own_file.cpp files/peers_file.cpp
     monitor/condition.cpp monitor/metrics.cpp monitor/observations.cpp monitor/routed_calls.cpp monitor/status_log.cpp
-    monitor/spelling_check.cpp routing/pins.cpp routing/pins_file.cpp
+    monitor/spelling_check.cpp routing/own_claims.cpp routing/pins.cpp routing/pins_file.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
     events/publisher.cpp
     ${messages}

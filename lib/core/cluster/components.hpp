@@ -1,7 +1,8 @@
 // The components that are attached to this member, such as the cache: their reports, and their
-// handlers for the operator's queries.
+// handlers for queries and events.
 #pragma once
 
+#include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <map>
@@ -11,12 +12,14 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <typeinfo>
 #include <vector>
 
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
+#include "cluster/events/dispatcher.hpp"
 #include "cluster/lifecycle/readiness.hpp"
-#include "internal/extension.hpp"
+#include "internal/component.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -27,10 +30,15 @@ class components {
  public:
   using query_handler = std::function<void(const incoming_query&)>;
 
-  // The next six functions implement the functions of lifering::extension, which documents them.
+  // These implement the functions of lifering::host, which documents them.
 
-  void attach(component& added, std::string name);
-  void on_operator_query(const component& target, std::string topic, query_handler handler);
+  /// `has_new_view` must exist until detach().
+  void attach(component& added, std::string name, std::atomic<bool>& has_new_view);
+  bool has_older_namesake(const component& target) const;
+  std::size_t count_alike(const component& target) const;
+  void on_query(const component& target, std::string topic, query_handler handler);
+  /// Calls the components' listeners. Throws std::system_error if no thread can be started.
+  std::shared_ptr<dispatcher> events();
   void detach(const component& removed);
   /// Stores the component's status report. Returns whether it has changed in a way that matters to
   /// the member's readiness or to a handoff.
@@ -47,26 +55,33 @@ class components {
 
   /// Calls `function` for each attached component. detach() waits for such a call.
   void for_each(const std::function<void(component&)>& function) const;
+  /// Calls on_view_change() of those that have read the previous view.
+  void notify_of_view() const;
 
   /// Whether a component handles the queries of that topic.
   bool handles(std::string_view topic) const;
   /// Passes a query to the components that handle its topic, on another thread. The protocol limits
   /// how many queries are awaiting a response, and so how many threads there are.
   void deliver(incoming_query query);
-  /// Ends the threads of deliver(). Call it when the protocol has stopped.
+  /// Waits until the components' listeners have received all events.
+  void await_events();
+  /// Ends the threads of deliver() and events(). Call it when the protocol has stopped.
   void close();
 
  private:
   struct entry {
     /// The component, or null once it is being detached.
     component* attached;
+    const std::type_info& type;
     std::string name;
+    std::atomic<bool>& has_new_view;
     std::optional<component_report> report{};
     component_health health = component_health::good;
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
     std::map<std::string, query_handler, std::less<>> handlers{};  ///< By topic.
   };
 
+  void start_threads() LIFERING_REQUIRES(mutex_);
   void handle(const incoming_query& query) const;
   /// Runs `function` without the lock, and makes detach() of that component wait for it.
   void call(std::unique_lock<std::mutex>& lock, entry& called,
@@ -79,7 +94,8 @@ class components {
   std::vector<std::shared_ptr<entry>> entries_ LIFERING_GUARDED_BY(mutex_);
   /// Started with the first handler and not with the first query, because an unhealthy process
   /// may be unable to start a thread.
-  std::unique_ptr<base::thread_pool> query_threads_ LIFERING_GUARDED_BY(mutex_);
+  std::shared_ptr<base::thread_pool> threads_ LIFERING_GUARDED_BY(mutex_);
+  std::shared_ptr<dispatcher> events_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::cluster_detail

@@ -1,6 +1,5 @@
 #include "cluster/pending_calls.hpp"
 
-#include <algorithm>
 #include <utility>
 
 #include "base/check.hpp"
@@ -31,26 +30,15 @@ void pending_calls::on_command_completed(const swim::completed& done) {
 
 void pending_calls::await_members(swim::command_id id, members_condition condition,
                                   base::time_point deadline) {
-  member_waits_.push_back({id, std::move(condition), deadline});
+  member_waits_.add(deadline, {id, std::move(condition)});
 }
 
 void pending_calls::check_waits(const record_list& members, base::time_point now) {
-  for (member_wait& each : std::exchange(member_waits_, {})) {
-    if (each.condition(members)) {
-      complete(each.id, {});
-    } else if (now >= each.deadline) {
-      complete(each.id, {errc::timed_out});
-    } else if (operations_.contains(each.id)) {  // It has not been canceled.
-      member_waits_.push_back(std::move(each));
-    }
-  }
-}
-
-base::time_point pending_calls::next_deadline() const noexcept {
-  base::time_point next = base::never;
-  for (const member_wait& each : member_waits_)
-    next = std::min(next, each.deadline);
-  return next;
+  member_waits_.check(now, [&](const member_wait& each, bool is_overdue) {
+    if (each.condition(members)) complete(each.id, {});
+    if (is_overdue) complete(each.id, {errc::timed_out});
+    return !operations_.contains(each.id);  // It may also have been canceled.
+  });
 }
 
 }  // namespace lifering::cluster_detail

@@ -5,9 +5,9 @@
 #include <lifering/detail/operation.hpp>
 #include <map>
 #include <memory>
-#include <vector>
 
 #include "base/time.hpp"
+#include "base/wait_table.hpp"
 #include "cluster/lifecycle/outcome.hpp"
 #include "cluster/lifecycle/present_members.hpp"
 
@@ -35,18 +35,17 @@ class pending_calls {
   /// errc::timed_out at the deadline.
   void await_members(swim::command_id id, members_condition condition, base::time_point deadline);
   void check_waits(const record_list& members, base::time_point now);
-  base::time_point next_deadline() const noexcept;
+  base::time_point next_deadline() const noexcept { return member_waits_.next_deadline(); }
 
  private:
   struct member_wait {
     swim::command_id id;
     members_condition condition;
-    base::time_point deadline;
   };
 
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;
-  std::vector<member_wait> member_waits_;
+  base::wait_table<member_wait> member_waits_;
 };
 
 }  // namespace lifering::cluster_detail

@@ -3,7 +3,7 @@
 #include <sstream>
 
 #include "base/text.hpp"
-#include "internal/extension.hpp"
+#include "internal/component.hpp"
 
 namespace lifering {
 namespace {

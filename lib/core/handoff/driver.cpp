@@ -2,29 +2,24 @@
 // `restore`. It uses neither the listeners' thread nor the callbacks', which the application may
 // block.
 #include <array>
-#include <condition_variable>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/handoff_map.hpp>
 
 #include "base/limited_log.hpp"
 #include "base/system/clock_and_seed.hpp"
-#include "base/system/fork.hpp"
 #include "base/text.hpp"
 #include "base/threads/mutex.hpp"
-#include "base/threads/thread.hpp"
 #include "handoff/machine.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 
 namespace lifering::handoff_detail {
 namespace {
-
-using std::chrono::steady_clock;
 
 /// Saving objects may delay the other inputs for about this long.
 constexpr milliseconds time_slice{10};
 
 instant steady_now() {
-  return std::chrono::floor<milliseconds>(steady_clock::now().time_since_epoch());
+  return std::chrono::floor<milliseconds>(base::steady_now().time_since_epoch());
 }
 
 std::string in_objects(std::uint64_t count) {
@@ -36,36 +31,6 @@ limits limits_for(const protocol_options& gossip) {
       std::max(gossip.tolerated_outage, gossip.suspicion_multiplier * gossip.probe_interval);
   return {.pause = std::max(until_failure * 3 / 4, milliseconds(200))};
 }
-
-/// Other threads leave their inputs here. It may outlive the driver.
-struct mailbox {
-  struct contents {
-    std::vector<std::function<void()>> tasks;
-    bool has_news = false;
-    bool has_new_view = true;
-    bool was_declared_failed = false;
-    bool has_ended = false;
-    std::optional<instant> leave_deadline;
-  };
-
-  void post(const auto& change) {
-    const base::unique_lock lock(mutex);
-    change(pending);
-    pending.has_news = true;
-    changed.notify_one();
-  }
-
-  contents take(instant deadline) {
-    base::unique_lock lock(mutex);
-    changed.wait_until(lock, steady_clock::time_point(deadline),
-                       [this]() LIFERING_REQUIRES(mutex) { return pending.has_news; });
-    return std::exchange(pending, {.tasks = {}, .has_new_view = false, .leave_deadline = {}});
-  }
-
-  base::mutex mutex;
-  std::condition_variable changed;
-  contents pending LIFERING_GUARDED_BY(mutex);
-};
 
 class handoff_driver final : public driver,
                              public component,
@@ -84,36 +49,22 @@ class handoff_driver final : public driver,
                              (base::random_seed() & 0xff'ffff),
                   .bounds = limits_for(monitor(member).settings().protocol),
                   .has_time = [this] { return steady_now() < slice_end_; },
-                  .now = steady_now()}) {}
+                  .now = steady_now()}),
+        host_(member, *this, "handoff map " + name_) {
+    host_.require_unique("this member already has a handoff map named " + base::quoted(name_));
+    host_.report(component_report{});
+    objects_->wake = std::bind_front(&base::mailbox::wake, host_.mailbox());
+    for (const topic kind : {topic::offer, topic::chunk, topic::survey})
+      respond_to(kind);
+  }
 
   void start() {
-    objects_->wake = [box = box_] { box->post([](auto&) {}); };
-    extension_.attach(*this, "handoff map " + name_);
-    try {
-      extension_.for_each_component([this](const component& each) {
-        const auto* const map = dynamic_cast<const handoff_driver*>(&each);
-        if (map != nullptr && map != this && map->name_ == name_)
-          throw_if(problem{errc::name_in_use,
-                           "this member already has a handoff map named " + base::quoted(name_)});
-      });
-      extension_.report(*this, component_report{});
-      for (const topic kind : {topic::offer, topic::chunk, topic::survey})
-        respond_to(kind);
-      thread_ = base::start_thread("lifering-move", base::signal_mask::of_this_thread(),
-                                   [self = shared_from_this()] { self->run(); });
-    } catch (...) {
-      extension_.detach(*this);
-      throw;
-    }
+    host_.start("lifering-move", std::bind_front(&handoff_driver::advance, shared_from_this()),
+                base::signal_mask::of_this_thread());
   }
 
   void close() override {
-    if (fork_detector_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
-    extension_.detach(*this);
-    is_closed_ = true;
-    objects_->wake();
-    thread_.get_id() == std::this_thread::get_id() ? thread_.detach() : thread_.join();
-    box_->take(instant{});  // Declines the remaining queries.
+    host_.is_forked_child() ? base::leak_on_purpose(shared_from_this()) : host_.stop();
   }
 
   handoff_map_stats stats() const override {
@@ -128,33 +79,30 @@ class handoff_driver final : public driver,
     return name == name_of(topic::chunk);
   }
 
-  void on_view_change() override {
-    box_->post([](auto& pending) { pending.has_new_view = true; });
-  }
+  void on_view_change() override { host_.wake(); }
 
   void on_failure(std::string_view name) override {
     if (name != cluster_.name()) return;
-    box_->post([this](auto& pending) {
-      pending.was_declared_failed = true;
-      objects_->open_until = instant{};
-    });
+    const base::unique_lock lock(mutex_);
+    was_declared_failed_ = true;
+    objects_->open_until = instant{};
+    host_.wake();
   }
 
   void on_serve() override { unsettle(std::nullopt); }
   void on_leave(milliseconds timeout) override { unsettle(steady_now() + timeout); }
 
   void on_end() override {
-    box_->post([](auto& pending) { pending.has_ended = true; });
+    has_ended_ = true;
+    host_.wake();
   }
 
   /// The report of an earlier drain must not end the next one.
   void unsettle(std::optional<instant> leave_deadline) {
-    const base::unique_lock reporting(report_mutex_);
-    box_->post([&](auto& pending) {
-      pending.has_new_view = true;
-      if (leave_deadline) pending.leave_deadline = leave_deadline;
-    });
-    extension_.report(*this, component_report{});
+    const base::unique_lock lock(mutex_);
+    if (leave_deadline) new_leave_deadline_ = leave_deadline;
+    host_.report(component_report{});
+    host_.wake();
   }
 
   void add_metrics(std::vector<metric>& all) override {
@@ -172,7 +120,7 @@ class handoff_driver final : public driver,
   }
 
   counters published_counts() const {
-    const base::unique_lock lock(counts_mutex_);
+    const base::unique_lock lock(mutex_);
     return counts_;
   }
 
@@ -181,59 +129,60 @@ class handoff_driver final : public driver,
   }
 
   void respond_to(topic kind) {
-    extension_.on_operator_query(*this, name_of(kind), [this, kind](const incoming_query& query) {
-      std::function<void()> task = [this, kind, query] {
+    host_.on_query(name_of(kind), [this, kind](const incoming_query& query) {
+      host_.mailbox()->post([this, kind, query] {
+        if (!catch_up()) return;
         if (auto response = machine_.respond(kind, query.from, query.payload))
           static_cast<void>(query.respond(std::move(*response)));
-      };
-      box_->post([&](auto& pending) { pending.tasks.push_back(std::move(task)); });
+      });
     });
   }
 
   // The map's thread. Each resume() may destroy the map, and then the cluster.
 
-  void run() {
-    for (instant deadline{};; deadline = machine_.next_deadline()) {
-      const mailbox::contents input = box_->take(deadline);
-      if (is_closed_) return;
-      if (input.has_ended) break;
-      apply(input);
-      publish();
+  base::time_point advance() {
+    if (!catch_up()) {
+      objects_->has_ended = true;
+      objects_->open_until = instant{};
       objects_->resume();
-      if (is_closed_) return;
-      machine_.set_time(steady_now());
-      slice_end_ = steady_now() + time_slice;
-      for (call& each : machine_.advance())
-        send(std::move(each));
-      objects_->sweep();
-      publish();
-      objects_->resume();
+      return base::never;
     }
-    objects_->has_ended = true;
-    objects_->open_until = instant{};
+    publish();
     objects_->resume();
+    if (host_.mailbox()->is_closed()) return base::never;
+    machine_.set_time(steady_now());
+    slice_end_ = steady_now() + time_slice;
+    for (call& each : machine_.advance())
+      send(std::move(each));
+    objects_->sweep();
+    publish();
+    objects_->resume();
+    return base::time_point(machine_.next_deadline());
   }
 
-  void apply(const mailbox::contents& input) {
+  /// Passes the time and the member's news to the machine. Returns false if the member has ended.
+  bool catch_up() {
+    if (has_ended_) return false;
+    base::unique_lock lock(mutex_);
+    const bool was_declared_failed = std::exchange(was_declared_failed_, false);
+    const auto leave_deadline = std::exchange(new_leave_deadline_, std::nullopt);
+    lock.unlock();
     machine_.set_time(steady_now());
-    if (input.was_declared_failed) machine_.on_declared_failed();
-    if (input.has_new_view) machine_.observe(read_view());
-    if (input.leave_deadline) machine_.on_leave(*input.leave_deadline);
-    for (const auto& task : input.tasks) {
-      task();
-      machine_.set_time(steady_now());
-    }
+    if (was_declared_failed) machine_.on_declared_failed();
+    if (host_.has_new_view()) machine_.observe(read_view());
+    if (leave_deadline) machine_.on_leave(*leave_deadline);
+    return true;
   }
 
   view read_view() {
-    const member_list members = cluster_.members();  // First, so that the ring is no older.
-    const ring_snapshot ring = cluster_.ring(service_).keep();
-    const member self = cluster_.self();
+    const cluster_view current = host_.view(service_);
+    const member& self = current.self;
+    const ring_snapshot& ring = current.ring;
     phase_ = self.phase;
     view next{.self = {self.epoch, self.incarnation, self.phase},
-              .is_isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+              .is_isolated = current.connectivity == connectivity::isolated,
               .ring_checksum = ring.fingerprint()};
-    for (const member& each : members) {
+    for (const member& each : current.members) {
       if (each.name != self.name)
         next.peers.emplace(each.name, view::member{each.epoch, each.incarnation, each.phase});
     }
@@ -247,23 +196,16 @@ class handoff_driver final : public driver,
 
   void send(call query) {
     query_result failed{.responses = {}, .declined = {}, .unresponsive = query.to};
-    const auto done = [this, box = box_, id = query.id, failed](const result<query_result>& ended) {
-      box->post([&](auto& pending) {
-        pending.tasks.push_back(
-            [this, id, outcome = ended ? *ended : failed] { machine_.on_result(id, outcome); });
-      });
+    const auto done = [this, id = query.id, failed](const result<query_result>& ended) {
+      if (catch_up()) machine_.on_result(id, ended ? *ended : failed);
     };
-    extension_.query({name_of(query.kind), std::move(query.payload), std::move(query.to)},
-                     query.timeout, done);
+    host_.query({name_of(query.kind), std::move(query.payload), std::move(query.to)}, query.timeout,
+                done);
   }
 
   void publish() {
     for (const notice& each : machine_.take_notices())
       log(each);
-    {
-      const base::unique_lock lock(counts_mutex_);
-      counts_ = machine_.counts();
-    }
     const progress state = machine_.status();
     const bool is_full = objects_->size() >= capacity_;
     component_report report{.summary = std::to_string(objects_->size()) + " keys" +
@@ -276,12 +218,13 @@ class handoff_driver final : public driver,
           failure(errc::keys_lost, "the handoff map " + base::quoted(name_) + " lost " +
                                        in_objects(state.lost_in_drain));
     }
-    const base::unique_lock reporting(report_mutex_);
-    base::unique_lock lock(box_->mutex);
-    if (!box_->pending.was_declared_failed) objects_->open_until = machine_.open_until();
-    if (box_->pending.has_new_view) return;
-    lock.unlock();  // A starting cluster holds its own mutex while it posts to the mailbox.
-    extension_.report(*this, std::move(report));
+    const base::unique_lock lock(mutex_);
+    counts_ = machine_.counts();
+    if (!was_declared_failed_) objects_->open_until = machine_.open_until();
+    const bool has_drain_ended =
+        phase_ == member_phase::draining && cluster_.self().phase != member_phase::draining;
+    if (!host_.has_new_view() && !new_leave_deadline_ && !has_drain_ended)
+      host_.report(std::move(report));
   }
 
   void log(const notice& event) {
@@ -306,28 +249,27 @@ class handoff_driver final : public driver,
     });
   }
 
-  const base::fork_detector fork_detector_;
   const cluster& cluster_;
-  const extension extension_{cluster_};
   const std::string name_;
   const std::string service_;
   const std::size_t capacity_;
   const std::array<std::string, 3> topics_{"lifering.offer." + name_, "lifering.chunk." + name_,
                                            "lifering.survey." + name_};
-  const std::shared_ptr<mailbox> box_ = std::make_shared<mailbox>();
   const std::shared_ptr<driven_store> objects_;
-  std::atomic<bool> is_closed_{false};
-  base::mutex report_mutex_;  ///< Keeps an outdated report from replacing that of unsettle().
-  mutable base::mutex counts_mutex_;
-  counters counts_ LIFERING_GUARDED_BY(counts_mutex_);
+  std::atomic<bool> has_ended_{false};
 
-  // Only the map's thread uses the remaining fields.
+  mutable base::mutex mutex_;  ///< Also keeps an outdated report from replacing that of unsettle().
+  counters counts_ LIFERING_GUARDED_BY(mutex_);
+  bool was_declared_failed_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::optional<instant> new_leave_deadline_ LIFERING_GUARDED_BY(mutex_);
+
+  // Only the map's thread uses these fields.
   machine machine_;
   member_phase phase_ = member_phase::joining;
   instant slice_end_{};
-  base::limited_log<notice::cause> log_{
-      {std::bind_front(&extension::log, extension_), log_level::debug}};
-  std::jthread thread_;
+  base::limited_log<notice::cause> log_{log_of(cluster_)};
+
+  host host_;
 };
 
 }  // namespace

@@ -1,7 +1,7 @@
 #include <lifering/handoff_map.hpp>
 
 #include "base/option_checks.hpp"
-#include "internal/extension.hpp"
+#include "internal/segments.hpp"
 
 namespace lifering {
 
@@ -23,7 +23,7 @@ std::size_t handoff_detail::count_segments(const cluster& member,
   constexpr unsigned max_bits = 18;
   throw_if(options.validate());
   static_cast<void>(member.ring(options.service));  // Throws too_many_rings.
-  return std::size_t{1} << extension(member).shard_bits("a handoff map", max_bits);
+  return std::size_t{1} << count_shard_bits(member, "a handoff map", max_bits);
 }
 
 }  // namespace lifering

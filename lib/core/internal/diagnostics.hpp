@@ -14,6 +14,16 @@
 
 namespace lifering {
 
+/// A protocol that is further behind its schedule than this counts as stuck.
+inline constexpr std::chrono::seconds max_protocol_lag{3};
+
+/// After a new ring is published, further membership changes are coalesced for this time, so that
+/// they cause only one rebuild.
+inline constexpr std::chrono::milliseconds default_coalescing_time{20};
+
+/// Checks a seed's syntax. Returns nothing if it is valid.
+[[nodiscard]] LIFERING_API std::optional<problem> validate_seed(std::string_view text);
+
 /// A list of the names of members or components.
 using member_names = std::vector<std::string>;
 
@@ -59,7 +69,7 @@ struct peer_confirmations {
   std::vector<std::string> lagging{};  ///< The peers that didn't confirm the new ring in time.
 };
 
-/// What extension::inspect() found at an address. If the inspection could not start, `udp` and
+/// What member_diagnostics::inspect() found at an address. If the inspection could not start, `udp` and
 /// `tcp` have the same error: `busy` if 16 inspections were in progress, or `stopped` if this
 /// member has left.
 struct inspection {

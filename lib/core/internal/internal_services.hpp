@@ -2,9 +2,13 @@
 // from those of the application.
 #pragma once
 
+#include <lifering/detail/config.hpp>
+#include <string>
 #include <string_view>
 
 namespace lifering {
+
+class cluster;
 
 /// The value of the entry in member::services that puts a member into a component's service ring.
 /// It is not an address: clients reach the member at member::service.
@@ -21,6 +25,10 @@ inline constexpr char router_secret_service[] = "lifering.http";
 /// The same for a gRPC router. It has another secret, because the HTTP router's is sent in
 /// plaintext.
 inline constexpr char grpc_secret_service[] = "lifering.grpc";
+
+/// A present member's entry `router_secret_service`, or an empty string. At least as recent as an
+/// earlier result of cluster::members().
+LIFERING_API std::string router_secret_of(const cluster& self, std::string_view name);
 
 /// Whether a component or a router has added this entry, rather than the application.
 constexpr bool is_internal_service(std::string_view name, std::string_view value) noexcept {

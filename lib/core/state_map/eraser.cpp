@@ -3,20 +3,15 @@
 // Neither side uses the threads of the listeners or the callbacks. The application may block those,
 // even with a call of erase_on_owner().
 #include <algorithm>
-#include <condition_variable>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/eraser.hpp>
-#include <lifering/detail/throw_if.hpp>
 #include <lifering/state_map.hpp>
-#include <thread>
 
-#include "base/system/fork.hpp"
 #include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/mutex.hpp"
-#include "base/threads/thread.hpp"
 #include "base/threads/wait.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 #include "state_map/erasure.pb.h"
 #include "state_map/erasure_queue.hpp"
 
@@ -42,39 +37,24 @@ class eraser_driver final : public eraser,
  public:
   eraser_driver(cluster& member, const state_map_options& options, invalidator invalidate)
       : cluster_(member),
-        extension_(member),
         name_(options.name),
         service_(options.service),
         query_timeout_(probe_timeouts_per_query *
                        monitor(member).settings().protocol.probe_timeout),
-        invalidate_(std::move(invalidate)) {}
-
-  void start() {
-    extension_.attach(*this);
-    try {
-      if (count_maps([this](const eraser_driver& map) { return map.name_ == name_; }) > 1) {
-        throw_if(problem{errc::name_in_use,
-                         "this member already has a state map named " + base::quoted(name_)});
-      }
-      extension_.on_operator_query(*this, topic_, std::bind_front(&eraser_driver::respond, this));
-      thread_ = base::start_thread("lifering-erase", [this] { run(); });
-    } catch (...) {
-      extension_.detach(*this);
-      throw;
-    }
+        invalidate_(std::move(invalidate)),
+        host_(member, *this, name_) {
+    host_.require_unique("this member already has a state map named " + base::quoted(name_));
+    host_.on_query(topic_, std::bind_front(&eraser_driver::respond, this));
+    host_.start("lifering-erase", [this] { return advance(); });
   }
 
   void close() override {
-    if (fork_detector_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
-    extension_.detach(*this);
-    {
-      const base::unique_lock lock(mutex_);
-      is_closed_ = true;
-      queue_.fail_all(map_destroyed());
-    }
-    has_work_.notify_one();
-    thread_.join();
-    extension_.callbacks()->flush();
+    if (host_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
+    host_.stop();
+    base::unique_lock lock(mutex_);
+    queue_.fail_all(map_destroyed());
+    lock.unlock();
+    callbacks_of(cluster_)->flush();
   }
 
   result<> erase(std::string_view key, milliseconds timeout) override {
@@ -83,7 +63,7 @@ class eraser_driver final : public eraser,
 
   pending_call erase(std::string_view key, milliseconds timeout,
                      callback<result<>>& done) override {
-    return base::complete_async(extension_.callbacks(), done,
+    return base::complete_async(callbacks_of(cluster_), done,
                                 [&](auto call) { begin(key, timeout, call); });
   }
 
@@ -100,24 +80,8 @@ class eraser_driver final : public eraser,
     return cluster_.ring(service_).owns(cluster_.name(), key);
   }
 
-  /// Counts the member's named maps that satisfy a condition.
-  template <class Condition>
-  std::size_t count_maps(Condition condition) const {
-    std::size_t count = 0;
-    extension_.for_each_component([&](const component& each) {
-      const auto* const map = dynamic_cast<const eraser_driver*>(&each);
-      if (map != nullptr && condition(*map)) ++count;
-    });
-    return count;
-  }
-
-  std::size_t share_of_queries() const {
-    const std::size_t others = count_maps([this](const auto& map) { return &map != this; });
-    return std::max<std::size_t>(max_queries_of_all_maps / (others + 1), 1);
-  }
-
   void begin(std::string_view key, milliseconds timeout, const erasure_queue::completion& call) {
-    const result<std::size_t> max_query = extension_.max_query_size();
+    const result<std::size_t> max_query = host_.max_query_size();
     if (!max_query) return call->complete(max_query);
     if (key.empty()) return call->complete(failure(errc::empty_key));
     // This applies to local keys too, so that a test with one member reveals an oversized key.
@@ -131,44 +95,32 @@ class eraser_driver final : public eraser,
     if (erase_here(key)) return call->complete({});
 
     const base::unique_lock lock(mutex_);
-    if (is_closed_) return call->complete(map_destroyed());
+    if (host_.mailbox()->is_closed()) return call->complete(map_destroyed());
     max_batch_bytes_ = *max_query - topic_.size();
     queue_.add(std::string(key), steady_clock::now() + bounded(timeout), call);
-    has_work_.notify_one();
+    host_.wake();
   }
 
-  void run() {
-    base::unique_lock lock(mutex_);
-    while (!is_closed_) {
-      const auto now = steady_clock::now();
-      for (const auto& reply : std::exchange(replies_, {}))
-        queue_.on_reply(reply, now);
-      // Taking the batch first lets a call with a timeout of 0 be sent.
-      const auto batch = queue_.next_batch(max_batch_bytes_, share_of_queries());
-      const auto deadline = queue_.next_deadline();
-      queue_.advance(now);
-      if (batch) {
-        lock.unlock();  // The query may complete immediately.
-        send(*batch);
-        lock.lock();
-      } else if (deadline == steady_clock::time_point::max()) {
-        // Some builds of libstdc++ convert a deadline to the system clock. This one would overflow,
-        // and the wait would return at once without releasing the mutex.
-        has_work_.wait(lock);
-      } else if (deadline > now) {
-        has_work_.wait_until(lock, deadline);
-      }
-    }
+  base::time_point advance() {
+    const base::unique_lock lock(mutex_);
+    const std::size_t share = max_queries_of_all_maps / std::max(host_.count_alike(), 1UZ);
+    // Taking the batch first lets a call with a timeout of 0 be sent.
+    const auto batch = queue_.next_batch(max_batch_bytes_, std::max(share, 1UZ));
+    const auto deadline = queue_.next_deadline();
+    queue_.advance(steady_clock::now());
+    if (batch) send(*batch);
+    return batch ? base::time_point() : base::time_point(deadline.time_since_epoch());
   }
 
   void send(const erasure_queue::batch& batch) {
     pb::EraseRequest request;
     for (const std::string& key : batch.keys)
       request.add_keys(key);
-    extension_.query({topic_, request.SerializeAsString(), {batch.owner}}, query_timeout_,
-                     [weak = weak_from_this(), owner = batch.owner](const auto& ended) {
-                       if (const auto self = weak.lock()) self->post(self->decode(owner, ended));
-                     });
+    host_.query({topic_, request.SerializeAsString(), {batch.owner}}, query_timeout_,
+                [this, owner = batch.owner](const auto& ended) {
+                  const base::unique_lock lock(mutex_);
+                  queue_.on_reply(decode(owner, ended), steady_clock::now());
+                });
   }
 
   erasure_queue::reply decode(const std::string& owner, const result<query_result>& ended) const {
@@ -181,12 +133,6 @@ class eraser_driver final : public eraser,
                                                " has no state map named " + base::quoted(name_))};
     }
     return {owner, {}, {response.not_owned().begin(), response.not_owned().end()}};
-  }
-
-  void post(erasure_queue::reply reply) {
-    const base::unique_lock lock(mutex_);
-    replies_.push_back(std::move(reply));
-    has_work_.notify_one();
   }
 
   /// Runs none of the application's code, so it can't hold up the operator's queries, whose threads
@@ -202,9 +148,7 @@ class eraser_driver final : public eraser,
     (void)query.respond(response.SerializeAsString());
   }
 
-  const base::fork_detector fork_detector_;
   const cluster& cluster_;
-  const extension extension_;
   const std::string name_;
   const std::string topic_ = "lifering.erase." + name_;
   const std::string service_;
@@ -212,22 +156,16 @@ class eraser_driver final : public eraser,
   const invalidator invalidate_;
 
   base::mutex mutex_;
-  std::condition_variable has_work_;
   erasure_queue queue_ LIFERING_GUARDED_BY(mutex_){std::bind_front(&eraser_driver::owner_of, this)};
-  /// The protocol's thread leaves the replies here, and run() processes them.
-  std::vector<erasure_queue::reply> replies_ LIFERING_GUARDED_BY(mutex_);
   std::size_t max_batch_bytes_ LIFERING_GUARDED_BY(mutex_) = 0;
-  bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
-  std::jthread thread_;
+  host host_;
 };
 
 }  // namespace
 
 std::shared_ptr<eraser> start_eraser(cluster& member, const state_map_options& options,
                                      invalidator invalidate) {
-  auto driver = std::make_shared<eraser_driver>(member, options, std::move(invalidate));
-  driver->start();
-  return driver;
+  return std::make_shared<eraser_driver>(member, options, std::move(invalidate));
 }
 
 }  // namespace lifering::state_detail

@@ -15,7 +15,7 @@
 
 #include "base/input.hpp"
 #include "base/text.hpp"
-#include "internal/extension.hpp"
+#include "internal/operator_commands.hpp"
 #include "internal/flags.hpp"
 
 namespace {
@@ -116,7 +116,7 @@ json await_agreement_response(lifering::cluster& cluster, std::string_view text)
   if (!timeout || *timeout > lifering::detail::any_duration)
     throw bad_command("await-agreement: expected a timeout in milliseconds, got " +
                       quote_unless_long(text));
-  const auto peers = lifering::extension(cluster).await_agreement(*timeout);
+  const auto peers = lifering::operator_commands(cluster).await_agreement(*timeout);
   return {{"agreed", peers.outcome.has_value()}, {"lagging", peers.lagging}};
 }
 
@@ -221,7 +221,7 @@ void run_change(lifering::cluster& cluster, std::string_view command, std::strin
   if (command == "set-meta") return cluster.update({.metadata = std::string(value)});
   if (command == "set-service") return cluster.update({.service = std::string(value)});
   if (command == "set-weight") return cluster.update({.weight = read_weight(value)});
-  if (command == "uncordon") return lifering::extension(cluster).uncordon();
+  if (command == "uncordon") return lifering::operator_commands(cluster).uncordon();
   if (command == "drain") return cluster.drain();
   if (command == "health") return monitor.set_health(read_health(value));
   if (command == "suspect") return monitor.suspect(rest).or_throw();

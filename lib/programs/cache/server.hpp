@@ -16,7 +16,7 @@
 #include "base/allow_list.hpp"
 #include "base/limited_log.hpp"
 #include "cache/driver/node_driver.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 
 #include "worker.hpp"
 
@@ -26,7 +26,7 @@ namespace memcache {
 /// version has the meta commands. Some clients accept nothing but three numbers here.
 inline constexpr std::string_view protocol_version = "1.6.18";
 
-class server : lifering::component {
+class server final : lifering::component {
  public:
   /// Binds the port, but doesn't listen for clients until start(). Throws if the port can't be
   /// bound.
@@ -96,6 +96,9 @@ class server : lifering::component {
   asio::steady_timer accept_timer_;  ///< Delays the next accept() after an error.
   asio::steady_timer flush_timer_;   ///< Runs a flush_all that a client has requested with a delay.
   bool flush_pending_ = false;       ///< A delayed flush_all is waiting for `flush_timer_`.
+
+  /// Set once the workers exist, whose counters the metrics read.
+  std::optional<lifering::host> host_;
 };
 
 }  // namespace memcache

@@ -16,7 +16,7 @@
 
 #include "common/exit_codes.hpp"
 #include "common/json.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 
 namespace programs {
 
@@ -53,9 +53,9 @@ void reload_secrets(const lifering::cluster& member,
                     const lifering::detail::member_settings& settings) {
   const auto report = [&](const std::string& what, const lifering::result<>& reloaded,
                           const std::string& detail) {
-    const lifering::extension output(member);
-    if (reloaded) return output.log(lifering::log_level::info, "Reloaded the " + what + detail);
-    output.log(
+    const auto& log = lifering::log_of(member);
+    if (reloaded) return log(lifering::log_level::info, "Reloaded the " + what + detail);
+    log(
         lifering::log_level::warning,
         "Failed to reload the " + what + "; keeping the current ones: " + reloaded.message());
   };

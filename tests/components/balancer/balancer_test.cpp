@@ -13,7 +13,7 @@
 #include <thread>
 
 #include "balancer/machine.hpp"
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/thrown_by.hpp"
 #include "support/inspection/held.hpp"
@@ -33,7 +33,7 @@ options with_few_segments(options given) {
 
 std::optional<double> value_of(cluster& member, const std::string& name,
                                const std::string& label = "") {
-  for (const metric& each : extension(member).component_metrics()) {
+  for (const metric& each : member_diagnostics(member).component_metrics()) {
     if (each.name == name && (label.empty() || each.labels[0].second == label)) return each.value;
   }
   return std::nullopt;
@@ -204,7 +204,7 @@ TEST_CASE("the metrics show the ten hottest tenants, even if the member is stopp
     for (std::uint32_t letter = 'a'; letter <= 'k'; ++letter)
       load_balancer.count(std::string(101, static_cast<char>(letter)), letter);
     std::string shown;
-    for (const metric& each : extension(member).component_metrics()) {
+    for (const metric& each : member_diagnostics(member).component_metrics()) {
       if (each.name == "balancer_tenant_load" && each.labels[0].second.size() == 100)
         shown += each.labels[0].second[0];
     }

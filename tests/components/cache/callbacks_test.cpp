@@ -201,13 +201,17 @@ TEST_CASE("every call completes once, at whatever moment its member stops and is
 
 TEST_CASE("a callback may destroy its cache") {
   single_member a;
-  std::promise<void> destroyed;
-  a.values->get("slow", [&](const auto&) {
+  std::promise<std::string> destroyed;
+  a.values->get("slow", [&](const result<std::string>& value) {
     a.values.reset();
-    destroyed.set_value();
+    destroyed.set_value(value.value_or(""));
   });
   a.release();
-  destroyed.get_future().wait();
+  auto value = destroyed.get_future();
+  REQUIRE(value.wait_for(1min) == std::future_status::ready);
+  CHECK(value.get() == std::string(100, 'v'));
+  CHECK_NOTHROW(a.values.emplace(*a.node, "values", [](const std::string& key) { return key; }));
+  a.values.reset();
   a.node.reset();  // This waits for the callback to return.
 }
 

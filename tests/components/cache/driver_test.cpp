@@ -11,7 +11,7 @@
 #include <thread>
 
 #include "cache/caching_member.hpp"
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
 
@@ -325,12 +325,12 @@ TEST_CASE(
   a.values.reset();
   CHECK(returned == 1);
   CHECK(errors == all_stopped);
-  CHECK(!std::ranges::count(extension(a.member).component_metrics(), "cache_hits", &metric::name));
+  CHECK(!std::ranges::count(member_diagnostics(a.member).component_metrics(), "cache_hits", &metric::name));
   a.node->wait_balanced(1min, slow);
   a.node.reset();
   CHECK(returned == 2);
   CHECK(a.member.self().services.empty());
-  CHECK(extension(a.member).component_reports().empty());
+  CHECK(member_diagnostics(a.member).component_reports().empty());
 }
 
 TEST_CASE("the metrics match the counters of the node and of its cache") {
@@ -343,7 +343,7 @@ TEST_CASE("the metrics match the counters of the node and of its cache") {
   CHECK(to_string(a.values->stats()) == "200 hits, 202 misses, 201 loads");
   CHECK(eventually([&] {
     std::map<std::string, std::uint64_t> shown;
-    for (const metric& each : extension(a.member).component_metrics())
+    for (const metric& each : member_diagnostics(a.member).component_metrics())
       shown[each.name] = static_cast<std::uint64_t>(each.value);
     const cache_node_stats node = a.node->stats();
     const std::map<std::string, std::uint64_t> expected{

@@ -14,7 +14,7 @@
 
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
@@ -137,7 +137,7 @@ struct cache_world {
   double metric(const std::string& name) {
     double sum = 0;
     for (auto& each : members) {
-      for (const auto& sample : lifering::extension(each.member).component_metrics())
+      for (const auto& sample : lifering::member_diagnostics(each.member).component_metrics())
         sum += sample.name == name ? sample.value : 0;
     }
     return sum;
@@ -168,7 +168,7 @@ TEST_CASE("an unresponsive owner is reported, and its keys are loaded locally") 
       3, [](const std::string& key) { return key; }, {}, settings);
   const std::string key = world.key_of(0);
   const auto report = [&] {
-    return lifering::extension(world.members[1].member).component_reports()["cache"];
+    return lifering::member_diagnostics(world.members[1].member).component_reports()["cache"];
   };
   {
     const frozen_node starved(world.node(0));
@@ -382,7 +382,7 @@ TEST_CASE(
   CHECK_THAT(cache.remove("key").message(), mentions_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
-  const auto report = [&] { return lifering::extension(odd.member).component_reports()["cache"]; };
+  const auto report = [&] { return lifering::member_diagnostics(odd.member).component_reports()["cache"]; };
   REQUIRE(
       holds_eventually([&] { return report().summary.find("segment_bits") != std::string::npos; }));
   CHECK(report().available);

@@ -7,6 +7,8 @@
 #include "cache/driver/cache_driver.hpp"
 #include "cache/shards/loopback.hpp"
 #include "cache/shards/register_store.hpp"
+#include "internal/member_diagnostics.hpp"
+#include "internal/segments.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/members/log_recorder.hpp"
@@ -32,7 +34,7 @@ struct member_with_node {
       : member(given), node(member, entries, settings, source) {}
 
   std::optional<component_report> report() {
-    const auto reports = extension(member).component_reports();
+    const auto reports = member_diagnostics(member).component_reports();
     return reports.contains("cache") ? std::optional(reports.at("cache")) : std::nullopt;
   }
 
@@ -124,7 +126,7 @@ TEST_CASE("a node rejects requests beyond max_requests, and counts each key that
   CHECK(reads.get().at(1).error() == std::errc::io_error);
   CHECK(a.node.stats().failed == 4);
   CHECK(!write_key(a.node, "key", "throw"));
-  CHECK(std::ranges::count_if(extension(a.member).component_metrics(), [](const metric& each) {
+  CHECK(std::ranges::count_if(member_diagnostics(a.member).component_metrics(), [](const metric& each) {
           return each.name == "cache_request_failures" && each.value == 5;
         }) == 1);
 
@@ -261,7 +263,7 @@ TEST_CASE("a node owns the shards that its member claims") {
   member_with_node& a = nodes.add("a");
   nodes.add("b");
   const auto owned_after_claim = [&](std::vector<std::uint32_t> segments) {
-    extension(a.member).claim(std::move(segments), /*claims_only=*/true).or_throw();
+    claim_segments(a.member, std::move(segments), /*claims_only=*/true).or_throw();
     a.node.wait_balanced(long_wait).or_throw();
     return a.node.stats().shards_owned;
   };

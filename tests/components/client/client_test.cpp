@@ -20,7 +20,7 @@
 #include "control/server/listening_socket.hpp"
 #include "control/support.hpp"
 #include "control/table_feed.hpp"
-#include "internal/extension.hpp"
+#include "internal/segments.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/thrown_by.hpp"
 #include "support/inspection/held.hpp"
@@ -545,7 +545,7 @@ TEST_CASE(
   REQUIRE(routing_of('d').pin("key-7", pinned_to, agent_patience));
   const auto hot = all.members.at('d').ring(service).segment("key-8");
   for (const char name : {'g', 'h'})
-    REQUIRE(lifering::extension(all.members.at(name)).claim({hot}));
+    REQUIRE(lifering::claim_segments(all.members.at(name), {hot}));
   REQUIRE(eventually([&] {
     const auto table = client.ring();
     return table.owner("key-7")->name == pinned_to &&

@@ -10,7 +10,8 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_response.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/members.hpp"
 #include "support/processes/json.hpp"
@@ -83,10 +84,8 @@ struct managed_trio {
 
   /// Runs `fault` when c receives a step of a rotation, and before it runs that step.
   void before_step(const std::string& step, const std::function<void()>& fault) {
-    const lifering::extension host(c.member);
     c.routes.reset();  // Components get a query in the order in which they were attached.
-    host.attach(store);
-    host.on_operator_query(store, "lifering.keys", [=, this](const auto& query) {
+    host.emplace(c.member, store).on_query("lifering.keys", [=, this](const auto& query) {
       if (query.payload.starts_with(step) && !has_caused_fault.exchange(true)) fault();
     });
     c.routes.emplace(c.member);
@@ -95,6 +94,7 @@ struct managed_trio {
   std::atomic<bool> has_caused_fault = false;
   lifering::component store;  ///< A service that a case may attach to a member.
   managed_member a, b, c;
+  std::optional<lifering::host> host;
   const std::vector<std::string> first_key = a.keys->ids();
 };
 
@@ -297,10 +297,10 @@ TEST_CASE_METHOD(managed_trio, "a key rotation that fails on one member changes 
 TEST_CASE_METHOD(managed_trio,
                  "a degraded component blocks a key rotation, but data migration doesn't",
                  "[operations]") {
-  lifering::extension(c.member).attach(store, "store");
-  lifering::extension(c.member).report(store, {{.available = true, .degraded = true}});
+  host.emplace(c.member, store, "store");
+  host->report({{.available = true, .degraded = true}});
   CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded component"));
-  lifering::extension(c.member).report(store, {{.available = true}});
+  host->report({{.available = true}});
   CHECK_THAT(a.status(), ContainsSubstring(R"("rebalancing":["c"])"));
   CHECK(a.rotate().status == 200);
 }
@@ -421,7 +421,7 @@ TEST_CASE_METHOD(managed_trio,
   CHECK_FALSE(lifering::monitor(a.member).join({own_host() + ":1"}, 1s));
   CHECK(lifering::monitor(a.member).join(seeds_of(stranger.member)).error() ==
         lifering::errc::wrong_key);
-  REQUIRE(eventually([this] { return lifering::extension(a.member).failing_seeds().size() == 2; }));
+  REQUIRE(eventually([this] { return lifering::member_diagnostics(a.member).failing_seeds().size() == 2; }));
   CHECK(eventually([this] { return b.status().find(R"("well":true)") != std::string::npos; }));
   CHECK(eventually([this] { return a.rotate().status == 200; }));
 }

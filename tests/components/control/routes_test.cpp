@@ -13,6 +13,7 @@
 #include "control/health_response.hpp"
 #include "control/json.hpp"
 #include "support.hpp"
+#include "internal/host.hpp"
 #include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
@@ -138,9 +139,8 @@ TEST_CASE("the overview lists this member, then unhealthy members, then those th
   };
   all.c.drain();
   CHECK(eventually_lists({"a", "c", "b"}, {"", "", ""}));
-  const lifering::extension host(all.b);
-  host.attach(store, "store");
-  host.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
+  const lifering::host host(all.b, store, "store");
+  host.report({{.settled_in = member_phase::serving, .degraded = true}});
   CHECK(eventually_lists({"a", "b", "c"}, {"", "degraded", ""}));
   CHECK(all.call_route("GET", "/overview")["suspect"].text() == "b");
 }
@@ -331,12 +331,12 @@ TEST_CASE(
   lifering::component store, counter;
   lifering::testing::network network;
   std::deque<watched> all;
+  std::deque<lifering::host> counters;
   for (int i = 10; i < 50; ++i) {
     auto options = network.attach(never_failing_options(std::to_string(i)));
     options.placement.segment_bits = 12;
     cluster& added = all.emplace_back(options).member;
-    lifering::extension(added).attach(counter);
-    lifering::extension(added).on_operator_query(counter, "lifering.view",
+    counters.emplace_back(added, counter).on_query("lifering.view",
                                                  [&](const lifering::incoming_query& incoming) {
                                                    query_count += incoming.payload == "routine";
                                                  });
@@ -352,13 +352,12 @@ TEST_CASE(
   };
   // The gauge is also 0 until the first sample has responded, which must not pass for the fault.
   REQUIRE(scrape_eventually_contains("lifering_cluster_healthy 1"));
-  const lifering::extension last(all.back().member);  // It is not in the first sample.
-  last.attach(store, "store");
-  last.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
+  lifering::host last(all.back().member, store, "store");  // It is not in the first sample.
+  last.report({{.settled_in = member_phase::serving, .degraded = true}});
   CHECK_THAT(all.back().routes({"GET", "/metrics"}).body,
              ContainsSubstring("\nlifering_member_healthy 0"));
   CHECK(scrape_eventually_contains("lifering_cluster_healthy 0"));
-  last.detach(store);
+  last.stop();
   CHECK(scrape_eventually_contains("lifering_cluster_healthy 1"));
   const int queries_seen = query_count;
   CHECK(queries_seen > 32);
@@ -435,8 +434,7 @@ TEST_CASE("reports from any member's components and balancer appear in the contr
     }
   } jobs;
   trio all;
-  for (cluster* each : {&all.a, &all.b})
-    lifering::extension(*each).attach(jobs, "jobs");
+  const lifering::host on_a(all.a, jobs, "jobs"), on_b(all.b, jobs, "jobs");
   CHECK(all.of_a({"GET", "/held", {{"limit", "7"}}})
             .body.starts_with(
                 R"({"groups":[{"name":"jobs","total":8,"keys":)"
@@ -450,8 +448,7 @@ TEST_CASE("reports from any member's components and balancer appear in the contr
     messenger(*each).on_query("lifering.balancer.operator", balancer);
   }
   CHECK(all.call_route("POST", "/balancer/pause")["members"].number() == 2);
-  const lifering::extension host(all.b);
-  host.report(jobs, {{.available = false, .waiting_for = {"c"}, .summary = "2 keys"}});
+  on_b.report({{.available = false, .waiting_for = {"c"}, .summary = "2 keys"}});
   for (const char* substring : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
                                 R"(The balancer of \"b\" and \"c\" is paused.)"})
     CHECK(all.eventually_contains({"GET", "/status"}, substring));
@@ -486,11 +483,9 @@ TEST_CASE(
     "a health response always has the component status, but a connectivity test only on request") {
   lifering::component jobs, store;
   trio all;
-  const lifering::extension host(all.b);
-  host.attach(jobs, "jobs");
-  host.attach(store, "store");
-  host.report(jobs, {{.summary = "1"}});
-  host.report(store, {{.settled_in = member_phase::serving, .summary = "2", .degraded = true}});
+  const lifering::host of_jobs(all.b, jobs, "jobs"), of_store(all.b, store, "store");
+  of_jobs.report({{.summary = "1"}});
+  of_store.report({{.settled_in = member_phase::serving, .summary = "2", .degraded = true}});
   always_respond(all.b, "lifering.balancer.operator", "is paused");
   const auto eventually_responds_with = [&](const char* depth, health_response expected) {
     expected.condition = {.is_rebalancing = true,
@@ -643,7 +638,7 @@ TEST_CASE("the operator's commands work on members whose listeners and callbacks
   // This exceeds the number that a member queues for its application.
   for (cluster* requester : {&all.b, &all.c}) {
     for (int i = 0; i < 100 && is_listener; ++i)
-      lifering::extension(*requester).notify({"work", "", {"a", "b"}}, 1s);
+      messenger(*requester).query({"work", "", {"a", "b"}}, 1s, [](const auto&) {});
   }
   CHECK(all.eventually_contains({"GET", "/status"}, R"("stalled":["a","b"])"));
   CHECK(all.eventually_finds("b", {"stalled"}));
@@ -965,9 +960,8 @@ TEST_CASE("the event history keeps only the latest 1024 events, oldest first") {
 TEST_CASE("a drain with `wait` ends when the components have moved their data") {
   lifering::component jobs;
   trio all;
-  const lifering::extension host(all.a);
-  host.attach(jobs, "jobs");
-  host.report(jobs, {{.settled_in = member_phase::serving, .summary = "2 keys"}});
+  const lifering::host host(all.a, jobs, "jobs");
+  host.report({{.settled_in = member_phase::serving, .summary = "2 keys"}});
   const auto drain = [](const char* timeout) {
     return lifering::control::request{"POST", "/drain", {{"wait", ""}, {"timeout_ms", timeout}}};
   };
@@ -976,7 +970,7 @@ TEST_CASE("a drain with `wait` ends when the components have moved their data") 
                                 "this member's data migration has not finished (jobs: 2 keys)"));
   CHECK(pending_drain.wait_for(0s) == std::future_status::timeout);
   const bool stops = GENERATE(false, true);
-  stops ? all.a.stop() : host.report(jobs, {{.settled_in = member_phase::draining}});
+  stops ? all.a.stop() : host.report({{.settled_in = member_phase::draining}});
   CHECK((pending_drain.get().status == 200) == !stops);
 }
 
@@ -988,7 +982,7 @@ TEST_CASE("a route responds with status 500 if a component throws") {
     }
   } jobs;
   trio all;
-  lifering::extension(all.a).attach(jobs, "jobs");
+  const lifering::host host(all.a, jobs, "jobs");
   for (const char* limit : {"1", "2"}) {
     const auto got = all.of_a({"GET", "/held", {{"limit", limit}}});
     CHECK(got.status == 500);
@@ -999,10 +993,8 @@ TEST_CASE("a route responds with status 500 if a component throws") {
 TEST_CASE("POST /leave fails with status 409 if keys were lost") {
   lifering::component jobs;
   trio all;
-  const lifering::extension host(all.a);
-  host.attach(jobs, "jobs");
-  host.report(
-      jobs, {{.settled_in = member_phase::draining,
+  const lifering::host host(all.a, jobs, "jobs");
+  host.report({{.settled_in = member_phase::draining,
               .handoff_result = lifering::failure(lifering::errc::keys_lost, "2 keys are lost")}});
   const auto got = all.of_a({"POST", "/leave"});
   CHECK(got.status == 409);

@@ -11,8 +11,8 @@
 #include "control/json.hpp"
 #include "control/server/access.hpp"
 #include "control/server/listening_socket.hpp"
-#include "internal/extension.hpp"
 #include "support.hpp"
+#include "internal/host.hpp"
 #include "support/assertions/sanitized.hpp"
 #include "support/assertions/skipped.hpp"
 #include "support/assertions/thrown_by.hpp"
@@ -341,7 +341,7 @@ TEST_CASE(
   options.quorum = 2;
   lifering::component store;
   lifering::cluster member(options);
-  lifering::extension(member).attach(store, "store");
+  const lifering::host host(member, store, "store");
   const control::handler handle(member);
   const auto readiness = [&] { return handle({"GET", "/ready"}); };
   CHECK(readiness().status == 503);
@@ -352,22 +352,19 @@ TEST_CASE(
   CHECK(handle({"POST", "/uncordon"}).status == 409);  // It only undoes the drain.
   CHECK(handle({"POST", "/uncordon"}).status == 200);
   CHECK(readiness().status == 200);
-  lifering::extension(member).report(store, lifering::component_report{.available = false});
+  host.report(lifering::component_report{.available = false});
   CHECK(readiness().status == 503);
-  lifering::extension(member).report(
-      store, lifering::component_report{true, lifering::member_phase::serving});
+  host.report(lifering::component_report{true, lifering::member_phase::serving});
   CHECK(readiness().status == 200);
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
   CHECK_THAT(drain().body, ContainsSubstring("data migration has not finished"));
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("rebalancing":["a"])"));
-  lifering::extension(member).report(
-      store, lifering::component_report{true, lifering::member_phase::draining});
+  host.report(lifering::component_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("degraded":[])"));
-  lifering::extension(member).report(
-      store, {{.settled_in = lifering::member_phase::draining, .degraded = true}});
+  host.report({{.settled_in = lifering::member_phase::draining, .degraded = true}});
   CHECK(drain().status == 200);
   const auto status = handle({"GET", "/status"}).body;
   CHECK_THAT(status,
@@ -412,16 +409,16 @@ TEST_CASE("the metrics of a component are served until it is detached") {
   measured_component second = cache_called("a\"\xff");
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
-  lifering::extension(member).attach(first);
+  lifering::host of_first(member, first);
   CHECK_THAT(handle({"GET", "/metrics"}).body,
              ContainsSubstring("# TYPE lifering_cache_fill gauge\nlifering_cache_fill 0.25\n"));
   CHECK_THAT(handle({"GET", "/services"}).body, ContainsSubstring(R"("labels":{"cache":"users"})"));
-  lifering::extension(member).attach(second);
+  const lifering::host of_second(member, second);
   CHECK_THAT(handle({"GET", "/metrics"}).body,
              ContainsSubstring("# TYPE lifering_cache_hits_total counter\n"
                                "lifering_cache_hits_total{cache=\"users\"} 1234567\n"
                                "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
-  lifering::extension(member).detach(first);
+  of_first.stop();
   CHECK_THAT(handle({"GET", "/metrics"}).body, !ContainsSubstring("users"));
 }
 
@@ -435,7 +432,7 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
     may_return.wait();
     metrics.push_back({"slow", "Slow.", {}, false, 7});
   });
-  lifering::extension(start_serving(member)).attach(slow);
+  const lifering::host host(start_serving(member), slow);
   std::list<http_client> scrapers;
   for (int i = 0; i < 200; ++i)
     scrapers.emplace_back(http("GET /metrics"));
@@ -445,7 +442,6 @@ TEST_CASE("a component that hangs blocks /metrics, but no other route") {
   released.set_value();
   for (http_client& each : scrapers)
     CHECK(each.receives("lifering_slow 7"));
-  lifering::extension(member).detach(slow);
 }
 
 TEST_CASE("destroying a member responds to pending requests with 503, and ends its event streams") {

@@ -8,6 +8,7 @@
 #include <lifering/ownership/testing.hpp>
 #include <thread>
 
+#include "internal/member_diagnostics.hpp"
 #include "ownership/test_member.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/catch.hpp"
@@ -323,7 +324,7 @@ TEST_CASE(
            b.report().waiting_for == lifering::member_names{"a"};
   }));
   CHECK(eventually([&] {
-    return std::ranges::any_of(lifering::extension(b.member).component_metrics(), [](auto& each) {
+    return std::ranges::any_of(lifering::member_diagnostics(b.member).component_metrics(), [](auto& each) {
       return each.name == "ownership_waiting_for" && each.label("member") == "a";
     });
   }));
@@ -390,13 +391,13 @@ TEST_CASE(
   world here;
   test_member a(here, "a", {});
   a.keys.reset();
-  const lifering::extension host(a.member);
-  CHECK(host.component_metrics().empty());
+  const lifering::member_diagnostics member(a.member);
+  CHECK(member.component_metrics().empty());
   a.keys.emplace(a.member, here.store, lifering::ownership_handlers{});
   a.keys.reset();
   fill_services(a.member);
   CHECK(thrown_by([&] { return lifering::ownership(a.member, here.store, {}).status(); }));
-  CHECK(host.component_reports().empty());
+  CHECK(member.component_reports().empty());
 }
 
 TEST_CASE(

@@ -495,7 +495,20 @@ TEST_CASE(
     for (process* each : world.running())
       each->reaches_store = true;
     member.writes_until_responses_drop = 2;
-    world.run_for(40s);
+    std::vector<milliseconds> stored;  // Each new length of the member's lease in the store.
+    for (auto passed = 0ms; passed < 40s; passed += 1ms) {
+      world.run_for(1ms);
+      for (const auto& [key, record] : world.stores[0].records) {
+        const auto session = decode_session(record.value);
+        if (!session || session->member != member.name) continue;
+        if (stored.empty() || stored.back() != session->lease) stored.push_back(session->lease);
+      }
+    }
+    CHECK_FALSE(member.receives_responses);
+    const auto longest = std::ranges::max_element(stored);
+    REQUIRE(stored.end() - longest >= 2);
+    CHECK(*longest == 5 * member.options.lease);
+    CHECK(longest[1] == member.options.lease);
   });
 }
 

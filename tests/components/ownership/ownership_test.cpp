@@ -7,6 +7,8 @@
 #include <lifering/cluster/monitor.hpp>
 #include <thread>
 
+#include "internal/member_diagnostics.hpp"
+#include "internal/operator_commands.hpp"
 #include "ownership/test_member.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/sanitized.hpp"
@@ -90,7 +92,7 @@ TEST_CASE(
     CHECK(eventually([&] { return a.keys->status().released == 1; }));
     lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It leaves immediately.
     CHECK(late.enter("key", long_timeout).error() == errc::stopped);
-    CHECK(lifering::extension(a.member).component_reports().at("late").available);
+    CHECK(lifering::member_diagnostics(a.member).component_reports().at("late").available);
   }
   SECTION("by the destructor") {
     a.keys.reset();
@@ -132,7 +134,7 @@ TEST_CASE("a member below its quorum releases its shards, and takes all once it 
     each->keys.reset();
   }
   REQUIRE(soon([&] { return a.member.members().size() == 1 && shards(a) == 0; }));
-  lifering::extension(a.member).uncordon();
+  lifering::operator_commands(a.member).uncordon();
   CHECK(soon([&] { return shards(a) == 1024; }));
   here.store->stop();
   CHECK(soon([&] { return !a.keys->status().serving; }));
@@ -166,7 +168,7 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   CHECK(eventually([&] { return a.keys->status().acquired == 22; }, long_timeout));
   CHECK_THAT(lifering::to_prometheus(lifering::monitor(a.member).stats()),
              Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
-  const lifering::held_keys listed = lifering::extension(a.member).list_held_keys(5).at(0);
+  const lifering::held_keys listed = lifering::member_diagnostics(a.member).list_held_keys(5).at(0);
   CHECK((listed.service == "ownership" && listed.total == 22 && listed.keys.size() == 5));
 }
 
@@ -308,7 +310,7 @@ TEST_CASE(
     };
     test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
     REQUIRE(a.keys->enter("acme", long_timeout));
-    CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
+    CHECK(lifering::member_diagnostics(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
     const std::error_code error = a.member.leave(std::exchange(timeout, 8s)).error();
     CHECK((error == errc::keys_lost || error == errc::timed_out));
     const bool is_stuck = eventually([&] {

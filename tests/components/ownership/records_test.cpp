@@ -1,10 +1,10 @@
 // The record formats in the store and in gossip. Members of different versions read each other's
 // records, so the golden records must stay readable.
+#include "internal/segments.hpp"
 #include "ownership/records.hpp"
 
 #include <numeric>
 
-#include "internal/extension.hpp"
 #include "ownership/group_state.hpp"
 #include "ownership/session_table.hpp"
 #include "support/assertions/catch.hpp"

@@ -8,7 +8,7 @@
 #include <lifering/ownership/testing.hpp>
 #include <lifering/testing.hpp>
 
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/members/log_recorder.hpp"
 
 namespace lifering_test::holders {
@@ -65,12 +65,12 @@ struct test_member {
   }
 
   lifering::component_report report() const {
-    return lifering::extension(member).component_reports().at("ownership");
+    return lifering::member_diagnostics(member).component_reports().at("ownership");
   }
 
   /// The metric "ownership_NAME". The name of a counter ends in "_total".
   std::uint64_t metric(const std::string& name) const {
-    for (const lifering::metric& each : lifering::extension(member).component_metrics()) {
+    for (const lifering::metric& each : lifering::member_diagnostics(member).component_metrics()) {
       if (each.name + (each.counter ? "_total" : "") == "ownership_" + name)
         return static_cast<std::uint64_t>(each.value);
     }

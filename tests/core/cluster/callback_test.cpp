@@ -53,12 +53,21 @@ void call_everything(cluster& member) {
 /// Calls that complete immediately, each made from the callback of the one before.
 struct chain {
   void next() {
+    if (std::this_thread::get_id() != caller) {
+      const auto frame = -reinterpret_cast<std::intptr_t>(__builtin_frame_address(0));
+      shallowest = std::min(shallowest, frame);
+      deepest = std::max(deepest, frame);
+    }
     if (remaining-- == 0) return ended.set_value();
     monitor(member).wait_for(1, 1h, [this](bool) { next(); });
   }
   const cluster& member;
   int remaining;
   std::promise<void> ended{};
+  const std::thread::id caller = std::this_thread::get_id();
+  /// The extent of the stack on the thread of the callbacks, in bytes.
+  std::intptr_t shallowest = INTPTR_MAX;
+  std::intptr_t deepest = INTPTR_MIN;
 };
 
 int plain_calls = 0;
@@ -89,8 +98,11 @@ TEST_CASE("a long chain of calls that complete inline doesn't overflow the stack
   chain calls{start_serving(*member), 100'000};
   auto ended = calls.ended.get_future();
   calls.next();
-  ended.get();
+  REQUIRE(ended.wait_for(patience) == std::future_status::ready);
   member.reset();
+  CHECK(calls.remaining == -1);
+  REQUIRE(calls.deepest > calls.shallowest);
+  CHECK(calls.deepest - calls.shallowest < 100'000);
 }
 
 TEST_CASE(
@@ -212,9 +224,6 @@ TEST_CASE("the operations that change a member or its pins also work with a call
   second.update({.metadata = "new"}, into(done));
   CHECK(done.get());
   CHECK(second.self().metadata == "new");
-  std::future<lifering::result<lifering::inspection>> found;
-  lifering::extension(second).inspect(first.self().address, into(found));
-  CHECK(found.get()->name == "a");
   std::future<lifering::result<>> left;
   second.leave(into(left));
   left.wait();

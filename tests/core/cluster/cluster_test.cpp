@@ -4,7 +4,8 @@
 #include <map>
 
 #include "cluster/facade_support.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/inspection/held.hpp"
 
@@ -78,7 +79,7 @@ TEST_CASE("a caller's mistake throws and changes nothing, and a call after stop(
         errc::metadata_too_large);
   for (const char* text : {"127.0.0.1:0", "0.0.0.0:7946", "224.0.0.1:7946"}) {
     const auto invalid = *lifering::endpoint::parse(text);
-    CHECK(thrown_by([&] { return lifering::extension(member).inspect(invalid, ignore_result); }) ==
+    CHECK(thrown_by([&] { return lifering::member_diagnostics(member).inspect(invalid); }) ==
           errc::invalid_address);
   }
   CHECK(member.self().weight == 1);
@@ -163,11 +164,11 @@ TEST_CASE("a member with a different cluster id or placement is rejected with th
   CHECK(foreign.members().size() == 1);
   for (const std::error_code reason : {errc::wrong_cluster, errc::wrong_placement}) {
     CHECK(eventually([&] {
-      return std::ranges::count(lifering::extension(seed).rejections(), reason,
+      return std::ranges::count(lifering::member_diagnostics(seed).rejections(), reason,
                                 &lifering::rejection::reason) > 0;
     }));
   }
-  CHECK(std::ranges::count(lifering::extension(seed).rejections(), "c",
+  CHECK(std::ranges::count(lifering::member_diagnostics(seed).rejections(), "c",
                            &lifering::rejection::name) > 0);
 }
 
@@ -309,7 +310,7 @@ TEST_CASE("a blocked log sink blocks neither the protocol nor the destructor", "
   blocked.serve();
   other.serve();
   for (int i = 0; i < 1000; ++i)
-    lifering::extension(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
+    lifering::log_of(blocked)(lifering::log_level::info, std::string(1000, 'x'));
   CHECK(monitor(other).join(seeds_of(blocked)));
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);

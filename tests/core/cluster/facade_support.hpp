@@ -18,7 +18,7 @@
 #include <thread>
 #include <vector>
 
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/sanitized.hpp"
 #include "support/assertions/thrown_by.hpp"
@@ -96,6 +96,11 @@ inline std::optional<lifering::problem> start_problem(lifering::cluster& member)
   return std::nullopt;
 } catch (const std::system_error& error) {
   return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
+}
+
+inline bool may_bootstrap(const lifering::cluster& member) {
+  lifering::component any;
+  return lifering::host(member, any).view().may_bootstrap;
 }
 
 /// A callback that fulfills a future.

@@ -3,7 +3,6 @@
 #include <sstream>
 
 #include "cluster/facade_support.hpp"
-#include "internal/extension.hpp"
 #include "support/assertions/catch.hpp"
 
 using namespace lifering_test;

@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "cluster/facade_support.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 #include "support/assertions/catch.hpp"
 
 using namespace lifering_test;
@@ -34,7 +34,7 @@ bool holds_in_child(const Rule& rule, int attempts = is_sanitized ? 3 : 1) {
 }
 
 bool fails_in_child(cluster& member) {
-  lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
+  lifering::log_of(member)(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
   return thrown_by([&] { return member.run(); }) == errc::stopped &&
          member.leave().message().find("fork()") != std::string::npos &&

@@ -16,7 +16,8 @@
 #include "cluster/facade_support.hpp"
 #include "cluster/test_hooks.hpp"
 #include "internal/diagnostics.hpp"
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
+#include "internal/segments.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
@@ -109,7 +110,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     CHECK(pins[0].segment == a.ring().segment("big"));
     CHECK(to_string(pins[0]) == "\"big\" is pinned to \"" + target + '"');
   }
-  CHECK(std::ranges::count(extension(b).component_metrics(), "routing_pin", &metric::name) == 1);
+  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error() == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error() == errc::unknown_member);
   CHECK(routing(b).pin("", "a").error() == lifering::errc::empty_key);
@@ -379,7 +380,7 @@ TEST_CASE(
   canary.drain();
   REQUIRE(canary.await_agreement(long_enough));
   CHECK(to_string(routing(a).pins().at(0)) == R"("big" is pinned to "canary", but owned by "a")");
-  CHECK(extension(canary).component_metrics().at(0).value == 0);  // The pin has no effect.
+  CHECK(member_diagnostics(canary).component_metrics().at(0).value == 0);  // The pin has no effect.
 
   config.placement = placement_options::classic();
   CHECK(config.validate().value().code == errc::invalid_placement);
@@ -393,10 +394,10 @@ TEST_CASE(
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
-  REQUIRE(extension(b).claim({9, 3, 9}));
-  CHECK(std::ranges::count(extension(b).component_metrics(), "routing_claim", &metric::name) == 2);
+  REQUIRE(claim_segments(b, {9, 3, 9}));
+  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_claim", &metric::name) == 2);
   CHECK(lifering_test::held(b.ring()).claim_of(3) != nullptr);
-  CHECK_THROWS(extension(b).claim({1024}));
+  CHECK_THROWS(claim_segments(b, {1024}));
   result<> pinned;
   std::size_t count = 0;
   while ((pinned = routing(a).pin(std::string(200, 'k') + std::to_string(count), "b", long_enough)))
@@ -524,7 +525,7 @@ TEST_CASE(
   config.warm_up = std::chrono::hours(24);
   cluster& slow = all.add(config);
   CHECK(slow.self().weight.thousandths() == 200);
-  CHECK(eventually([&] { return extension(slow).warming_up(); }));
+  CHECK(eventually([&] { return member_diagnostics(slow).warming_up(); }));
 
   config = all.options_of("quick");
   config.warm_up = std::chrono::milliseconds(100);
@@ -534,7 +535,7 @@ TEST_CASE(
     const auto ring = slow.ring();
     return ring.find("quick") != nullptr && ring.find("quick")->weight == weight{};
   }));
-  CHECK_FALSE(extension(quick).warming_up());
+  CHECK_FALSE(member_diagnostics(quick).warming_up());
 }
 
 TEST_CASE(

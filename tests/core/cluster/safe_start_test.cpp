@@ -6,7 +6,7 @@
 #include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
 
-#include "internal/extension.hpp"
+#include "internal/operator_commands.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/processes/scratch.hpp"
@@ -79,7 +79,7 @@ TEST_CASE("off loopback, a member without seeds waits, and first suggests seeds"
     REQUIRE(peer.start());
   }
   SECTION("until an operator uncordons it") {
-    lifering::extension(member).uncordon();
+    lifering::operator_commands(member).uncordon();
   }
   CHECK(eventually([&] { return member.readiness().ready; }));
 }

@@ -7,7 +7,7 @@
 #include <list>
 #include <thread>
 
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/sanitized.hpp"
@@ -179,7 +179,7 @@ TEST_CASE("a full map rejects new keys, but accepts the objects of other members
     b.map->lock(key_of(i))->erase();
   b.map->lock("new")->emplace();
   CHECK(b.map->lock("another").error() == errc::map_full);
-  CHECK(eventually([&] { return lifering::extension(b.cluster).condition().has_warning; }));
+  CHECK(eventually([&] { return lifering::member_diagnostics(b.cluster).condition().has_warning; }));
 }
 
 TEST_CASE("an idle object is removed, but not while it is locked") {

@@ -6,7 +6,6 @@
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
 #include "cache/driver/cache_driver.hpp"
-#include "internal/extension.hpp"
 
 namespace lifering {
 namespace cache_detail {

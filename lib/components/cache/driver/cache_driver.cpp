@@ -49,21 +49,19 @@ cache_driver::cache_driver(cache_host& host, const std::string& name, load_funct
       batches_(batches),
       loader_(std::move(loader)),
       single_flight_(given, node().settings().max_requests, random_number() >> 1, *this) {
-  base::unique_lock lock(host_.mutex);
+  const base::unique_lock lock(host_.mutex);
   if (!host_.prefixes.insert(prefix_).second) {
     throw_if(problem{errc::name_in_use,
                      "a cache named '" + name +
                          "' already exists on this cache node; cache names must be unique"});
   }
-  lock.unlock();
-  extension(node().member()).attach(*this);
 }
 
 void cache_driver::stop() {
   if (host_.process.is_forked_child()) return base::leak_on_purpose(shared_from_this());
-  extension(node().member()).detach(*this);
+  attachment_.stop();
   post_and_wait([this] { single_flight_.stop(); });
-  pool_.finish(0, std::chrono::years{10});
+  pool_.finish();
   loader_ = nullptr;
   post_and_wait([this] {
     single_flight_.abandon_loads();

@@ -24,7 +24,7 @@
 #include "cache/driver/node_driver.hpp"
 #include "cache/loading/cache_store.hpp"
 #include "cache/loading/single_flight.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 
 namespace lifering::cache_detail {
 
@@ -210,6 +210,7 @@ class cache_driver final : single_flight::effects,
   bool has_large_near_entry_ = false;
 
   base::thread_pool pool_{"lifering-loader"};
+  host attachment_{node().member(), *this};  ///< For the metrics.
 };
 
 }  // namespace lifering::cache_detail

@@ -20,6 +20,7 @@
 
 #include "base/limited_log.hpp"
 #include "base/threads/mutex.hpp"
+#include "base/wait_table.hpp"
 #include "cache/driver/address_monitor.hpp"
 #include "cache/driver/network.hpp"
 #include "cache/driver/port_checker.hpp"
@@ -27,14 +28,16 @@
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/store/read_gate.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
+#include "internal/internal_services.hpp"
+#include "internal/segments.hpp"
 
 namespace lifering::cache_detail {
 
 /// The base-2 logarithm of the number of shards. Throws errc::invalid_placement if the cache can't
 /// follow the cluster's placement.
 inline unsigned shard_bits_of(const cluster& members) {
-  return extension(members).shard_bits("the cache");
+  return count_shard_bits(members, "the cache");
 }
 
 /// Runs one cache node, and accepts requests for it from any thread.
@@ -48,7 +51,7 @@ class node_driver final : effects, component, network::listener {
   /// Starts the cluster. The store must be empty. Both must outlive the node.
   node_driver(cluster& members, memory_store& entries, cache_node_options given = {},
               entry_source source = entry_source::clients);
-  ~node_driver();
+  ~node_driver() override { stop(); }
 
   // These functions may be called from any thread. Their callbacks run without `mutex_` held,
   // either on the node's thread or before the function returns.
@@ -98,7 +101,7 @@ class node_driver final : effects, component, network::listener {
   asio::io_context& io() { return io_; }
   const cluster& member() const { return cluster_; }
   /// The cluster's thread for the application's callbacks.
-  const auto& callbacks() const { return extension(cluster_).callbacks(); }
+  const auto& callbacks() const { return callbacks_of(cluster_); }
   const node_settings& settings() const { return identity_.settings; }
 
  private:
@@ -111,7 +114,6 @@ class node_driver final : effects, component, network::listener {
   /// A pending call of when_balanced() or leave().
   struct waiter {
     goal wanted;
-    instant deadline;
     reply done;
     /// How often this node had been removed from its group when the wait began. If it is removed
     /// again during the wait, it drops its entries, so a leave has failed to hand them off.
@@ -141,18 +143,21 @@ class node_driver final : effects, component, network::listener {
   /// Calls `done` when the node reaches the state `wanted`, or with an error after the timeout.
   void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
+  void on_view_change() override;
   void on_leave(std::chrono::milliseconds timeout) override;
   void on_uncordon() override;
   /// Calls `input(*machine_)` under the lock, and schedules run_iteration() to send what results.
   void feed_machine(auto input);
   /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
   void run_iteration();
-  /// Clears `cluster_changed_`, and returns whether observe_cluster() should run now: because that
-  /// flag was set, because the periodic work is due, or because the state machine requests it.
-  bool consume_cluster_change(instant now);
-  bool wants_departures();
-  /// Reads the cluster's members and this member's weight, and passes them to the state machine.
-  void observe_cluster();
+  /// Passes the cluster's members and this member's weight to the state machine if they have
+  /// changed, if the periodic work is due, or if the state machine requests it.
+  void observe_cluster(instant now);
+  /// Updates `gossip_` and the other copies of the cluster's state.
+  void read_cluster(bool with_departures);
+  bool has_unseen_change() const LIFERING_REQUIRES(mutex_) {
+    return must_observe_ || host_.has_new_view();
+  }
   /// Lets the state machine handle the queued requests and its timers, and returns its next
   /// deadline. After a leave, it does the same for `forwarder_`.
   instant advance_node();
@@ -162,10 +167,10 @@ class node_driver final : effects, component, network::listener {
   void maintain_soon() { next_maintenance_ = instant::min(); }
   void set_timer(instant at);
   /// Announces this cache node's address to the other members by gossip.
-  void publish_address(const std::string& address) const;
-  /// Our entries in member::services. If `address` is empty, so are they, which removes them.
+  void publish_address(const std::string& address);
+  /// Our entries in member::services.
   service_map service_entries(const std::string& address) const;
-  std::string own_address() const;
+  std::string own_address(const lifering::member& self) const;
   void add_metrics(std::vector<metric>& all) override;
 
   /// Posts a call of run_iteration() to the node's thread, unless one is already pending.
@@ -175,9 +180,6 @@ class node_driver final : effects, component, network::listener {
   /// Returns the key's shard if we own it, and then brings the state machine's time up to date.
   std::optional<shard_id> begin_local(std::string_view key, std::string_view body, instant arrived)
       LIFERING_REQUIRES(mutex_);
-  /// Notes that the application has begun to use the node. Only from then on may the node start a
-  /// new group of cache nodes, if it finds none to join.
-  void note_first_use() LIFERING_REQUIRES(mutex_);
   /// Makes sure that lock-free reads of the store stop when our lease ends. The lease is the time
   /// for which the other nodes have allowed us to serve.
   void limit_reads_to_lease() LIFERING_REQUIRES(mutex_);
@@ -208,7 +210,6 @@ class node_driver final : effects, component, network::listener {
   /// The name in member::services under which each cache node publishes its address.
   const std::string port_service_ = port_service_prefix + settings().name;
   const base::logger log_;       ///< The member's log, with this node's name in front of each line.
-  lifering::listener listener_;  ///< Our subscription to the cluster's events.
 
   // Used on our thread only.
   asio::io_context io_{1};
@@ -219,8 +220,9 @@ class node_driver final : effects, component, network::listener {
   asio::steady_timer timer_{io_};
   /// When `timer_` next runs the state machine.
   instant timer_at_ = instant::max();
-  gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
-  /// The phase of our cluster member, as observe_cluster() last read it.
+  gossip_view gossip_;  ///< What read_cluster() has last read.
+  bool has_departures_ = false;  ///< Whether that includes the members that have left.
+  /// The phase of our cluster member, as read_cluster() last read it.
   member_phase phase_ = member_phase::joining;
   instant next_maintenance_{};  ///< When the periodic work is next due.
   /// The version of the group's member list that we last saw. When it changes, we update our
@@ -231,7 +233,7 @@ class node_driver final : effects, component, network::listener {
   /// includes it until `allow_warning_until_`.
   std::string allow_warning_;
   instant allow_warning_until_{};
-  address_names monitored_addresses_;  ///< As observe_cluster() last read them.
+  address_names monitored_addresses_;  ///< As read_cluster() last read them.
   /// Its grace period lets gossip remove a crashed member first.
   address_monitor address_monitor_{10 * settings().lease};
   port_checker port_checker_{cluster_, port_service_};
@@ -250,12 +252,13 @@ class node_driver final : effects, component, network::listener {
   std::vector<std::pair<shard_request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<read_list, multi_reply>> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
   /// The pending calls of when_balanced() and leave().
-  std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
+  base::wait_table<waiter, instant> waiters_ LIFERING_GUARDED_BY(mutex_);
   /// A call of run_iteration() has been posted.
   bool is_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
-  /// The cluster may have changed since observe_cluster() last read it.
-  bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
-  /// The application has made a request, or has waited for the node.
+  /// The next iteration must begin with observe_cluster(), and report nothing before that.
+  bool must_observe_ LIFERING_GUARDED_BY(mutex_) = true;
+  /// The application has made a request, or has waited for the node. Only from then on may the node
+  /// start a new group of cache nodes, if it finds none to join.
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
   bool leave_requested_ LIFERING_GUARDED_BY(mutex_) = false;
   shutdown shutdown_ LIFERING_GUARDED_BY(mutex_) = shutdown::none;
@@ -263,6 +266,7 @@ class node_driver final : effects, component, network::listener {
   /// Makes stop() do its work only once.
   std::once_flag stopped_;
   std::jthread thread_;
+  host host_;
 };
 
 }  // namespace lifering::cache_detail

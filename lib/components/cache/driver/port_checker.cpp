@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <lifering/cluster/monitor.hpp>
 
-#include "internal/extension.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "net/address.hpp"
 
 namespace lifering::cache_detail {
@@ -11,8 +11,9 @@ namespace lifering::cache_detail {
 std::optional<instant> port_checker::check(const std::string& address, instant dialed) {
   constexpr duration pause_between_checks = std::chrono::seconds{5};
   if (const port_check* last = find_or_null(checks_, address)) {
-    if (last->is_closed.wait_for(duration::zero()) != std::future_status::ready) return {};
-    if (last->is_closed.get()) return checks_.extract(address).mapped().dialed;
+    if (last->found.wait_for(duration::zero()) != std::future_status::ready) return {};
+    const result<inspection>& found = last->found.get();
+    if (found && found->udp == errc::unreachable) return checks_.extract(address).mapped().dialed;
     if (dialed < last->dialed + pause_between_checks) return {};
   }
   begin_check(address, dialed);
@@ -26,11 +27,7 @@ void port_checker::begin_check(const std::string& address, instant dialed) {
     return each.services.contains(port_service_) && each.services.at(port_service_) == address;
   });
   if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
-  const auto is_closed = std::make_shared<std::promise<bool>>();
-  checks_[address] = {dialed, is_closed->get_future()};
-  extension(cluster_).inspect(owner->address, [is_closed](const result<inspection>& found) {
-    is_closed->set_value(found && found->udp == errc::unreachable);
-  });
+  checks_[address] = {dialed, member_diagnostics(cluster_).inspect(owner->address)};
 }
 
 void port_checker::keep_only(const std::set<std::string>& addresses) {

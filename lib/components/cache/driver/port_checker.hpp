@@ -11,6 +11,7 @@
 #include <string>
 
 #include "cache/store/store.hpp"
+#include "internal/diagnostics.hpp"
 
 namespace lifering::cache_detail {
 
@@ -33,7 +34,7 @@ class port_checker {
   /// A test whether a member's gossip port is closed, which would show that its process is gone.
   struct port_check {
     instant dialed;  ///< When we dialed the connection whose failure prompted the test.
-    std::shared_future<bool> is_closed;
+    std::shared_future<result<inspection>> found;
   };
 
   void begin_check(const std::string& address, instant dialed);

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "cache/wire/message.hpp"
-#include "cache/wire/secure_channel.hpp"
+#include "wire/encryption/secure_channel.hpp"
 
 namespace lifering::cache_detail {
 
@@ -99,7 +99,7 @@ class framing {
 
   const credentials& identity_;
   const bool is_dialer_;  ///< We have opened this connection, rather than accepted it.
-  secure_channel channel_;
+  wire::secure_channel channel_;
   node_id peer_ = 0;
   std::uint64_t commitment_ = 0;  ///< The hash of the peer's secret.
   bool is_verified_ = false;      ///< authenticate() has confirmed the peer's node id.

@@ -1,11 +1,10 @@
 // Lets a program replace the bearer tokens of a member's running server.
 #pragma once
 
-#include <functional>
 #include <lifering/cluster/monitor.hpp>
 
 #include "control/server/access.hpp"
-#include "internal/extension.hpp"
+#include "internal/host.hpp"
 
 namespace lifering::control {
 
@@ -14,24 +13,17 @@ namespace lifering::control {
 class member_access final : public access_control, public component {
  public:
   explicit member_access(const cluster& member)
-      : access_control(monitor(member).settings(),
-                       {std::bind_front(&extension::log, extension(member)), log_level::debug}),
-        member_(member) {
-    member_.attach(*this);
-  }
-  ~member_access() override { member_.detach(*this); }
-  member_access(const member_access&) = delete;
-  member_access& operator=(const member_access&) = delete;
+      : access_control(monitor(member).settings(), log_of(member)), host_(member, *this) {}
 
   /// Calls replace_tokens() if the member has a server. Thread-safe.
   static void replace_tokens_of(const cluster& member, const options& next) {
-    extension(member).for_each_component([&next](component& each) {
+    for_each_component(member, [&next](component& each) {
       if (auto* const access = dynamic_cast<member_access*>(&each)) access->replace_tokens(next);
     });
   }
 
  private:
-  const extension member_;
+  host host_;
 };
 
 }  // namespace lifering::control

@@ -147,10 +147,10 @@ struct connection {
   std::shared_ptr<job> worker_job;
 };
 
-class server {
+class server final : component {
  public:
   explicit server(cluster& member);
-  ~server();
+  ~server() override;
 
  private:
   using stage = connection::stage;
@@ -187,10 +187,6 @@ class server {
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
   table_feed tables_;
-  /// Wakes the event loop on each event of the cluster, so that it can send the event to clients of
-  /// /events. It must be declared after `handler_`: listeners run in the order of their
-  /// registration, and the handler's listener has to store the event first.
-  const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
   /// The connections whose long poll of /ring/table is waiting, in the order of their requests.
@@ -199,6 +195,7 @@ class server {
   std::array<std::shared_ptr<job>, 2> metrics_jobs_;
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
+  host host_;
 };
 
 base::time_point to_base_time(std::chrono::steady_clock::time_point time) {
@@ -228,9 +225,11 @@ server::server(cluster& member)
     : access_(member),
       socket_(monitor(member).settings().control.text()),
       handler_(member),
-      tables_(member),
-      wake_on_event_(member, [this](const event&) { wake(); }),
-      daemon_(start_daemon(), MHD_stop_daemon) {
+      tables_(member, [this] { wake(); }),
+      daemon_(start_daemon(), MHD_stop_daemon),
+      host_(member, *this) {
+  // For the clients of /events. The handler's listener is older, and so stores each event first.
+  host_.on_event([this](const event&) { wake(); });
   if (!daemon_) throw std::runtime_error("failed to start the HTTP server (libmicrohttpd)");
   thread_ = base::start_thread("lifering-http", [this] { run(); });
 }
@@ -360,11 +359,8 @@ void server::resume_ready_connections() {
 /// Resumes the long polls of /ring/table for which there is a new table, or whose deadline has
 /// passed. Returns how long the event loop may sleep before it calls this again.
 std::chrono::milliseconds server::resume_long_polls() {
-  // A change of the ring normally wakes the event loop through an event. But a slow listener of the
-  // application can delay events, so we also poll at this interval.
-  constexpr std::chrono::milliseconds poll_interval{250};
   const auto now = std::chrono::steady_clock::now();
-  auto sleep = waiting_long_polls_.empty() ? heartbeat_interval : poll_interval;
+  auto sleep = waiting_long_polls_.empty() ? heartbeat_interval : tables_.max_sleep();
   std::map<std::string, std::shared_ptr<const encoded_table>> tables;
   std::size_t resumed = 0;
   for (auto next = waiting_long_polls_.begin();

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <chrono>
 #include <climits>
+#include <lifering/detail/timeout.hpp>
 #include <lifering/error.hpp>
 #include <memory>
 #include <string>
@@ -29,9 +30,7 @@ inline std::string first_line(std::string_view text) {
 using deadline_type = std::chrono::steady_clock::time_point;
 
 inline deadline_type deadline_after(std::chrono::milliseconds timeout) {
-  // The limits prevent an overflow for milliseconds::min() and milliseconds::max().
-  return std::chrono::steady_clock::now() +
-         std::clamp<std::chrono::milliseconds>(timeout, {}, std::chrono::years(1));
+  return std::chrono::steady_clock::now() + detail::bounded(timeout);
 }
 
 /// The time until the deadline, rounded up. It is 0 if the deadline has passed.

@@ -12,6 +12,10 @@
 
 namespace lifering::base {
 
+inline time_point steady_now() noexcept {
+  return time_point(std::chrono::steady_clock::now().time_since_epoch());
+}
+
 /// The monotonic clock for leases. Unlike std::chrono::steady_clock it also counts the time in
 /// which the host was suspended.
 inline time_point boot_time() noexcept {

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <deque>
 #include <functional>
+#include <lifering/detail/timeout.hpp>
 #include <list>
 #include <memory>
 #include <string>
@@ -29,7 +30,7 @@ class thread_pool {
     const unique_lock lock(state_->mutex_);
     state_->add_thread();
   }
-  ~thread_pool() { finish(0, std::chrono::years{10}); }
+  ~thread_pool() { finish(); }
 
   /// Runs the task on a thread of the pool. After finish() has been called, the task is dropped.
   void post(std::function<void()> task) {
@@ -43,13 +44,13 @@ class thread_pool {
   /// known to hang: the wait ends when no more than that many are still running, or after
   /// `timeout`. Tasks that still run then continue on detached threads, so they must own the data
   /// that they use.
-  void finish(std::size_t hung_tasks, std::chrono::milliseconds timeout) {
+  void finish(std::size_t hung_tasks = 0, std::chrono::milliseconds timeout = std::chrono::milliseconds::max()) {
     state& pool = *state_;
     std::jthread last_ended;  // Declared before the lock, so that it is joined without the lock.
     unique_lock lock(pool.mutex_);
     if (std::exchange(pool.is_finishing_, true)) return;
     pool.has_task_.notify_all();
-    pool.thread_ended_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(pool.mutex_) {
+    pool.thread_ended_.wait_for(lock, detail::bounded(timeout), [&]() LIFERING_REQUIRES(pool.mutex_) {
       return pool.tasks_.empty() && pool.idle_threads_ == 0 && pool.threads_.size() <= hung_tasks;
     });
     for (std::jthread& thread : pool.threads_)

@@ -12,13 +12,29 @@ outcome check_payload(const char* what, std::size_t size, std::size_t max_size) 
   return found ? outcome{found->code, found->text} : outcome{};
 }
 
+/// Sends to the member `to`, or to all members if that is empty. Runs on the protocol's strand.
+void send_message(cluster_driver& driver, swim::command_id id, std::string to, bool reliable,
+                  std::string payload) {
+  // The result is reported with complete(), not finish(). finish() would force an immediate rebuild
+  // of the ring for any pending changes, which is needless because a message changes no ring.
+  const auto then = [&driver, id](const swim::completed& done) {
+    // The protocol assumes that a peer which closes the stream without a response is busy. But
+    // that peer may have queued the message, which `busy` rules out.
+    if (done.error != errc::busy || !done.detail.empty())
+      return driver.complete(id, outcome::of(done));
+    driver.complete(
+        id, {errc::unreachable, "the member closed the connection without confirming the message"});
+  };
+  driver.run_command(swim::send_command{id, std::move(to), reliable, std::move(payload)}, then);
+}
+
 /// Sends a datagram to one member. Does not wait.
 result<> send_datagram(cluster_driver& driver, std::string_view to, std::string payload) {
   if (auto check = check_peer(driver, to); check.error) return check.status();
   const auto max_size = driver.state().max_direct_payload;
   if (auto check = check_payload("message", payload.size(), max_size); check.error)
     return check.status();
-  make_request(driver, &cluster_driver::send, std::string(to), /*reliable=*/false,
+  make_request(driver, send_message, std::string(to), /*reliable=*/false,
                std::move(payload))
       .begin(nullptr);
   return {};
@@ -31,7 +47,7 @@ request<result<>> broadcast_request(cluster_driver& driver, std::string payload)
   const auto max_size = driver.state().max_broadcast_payload;
   if (auto check = check_payload("message", payload.size(), max_size); check.error)
     return completed_request(driver, std::move(check));
-  return make_request(driver, &cluster_driver::send, std::string(), /*reliable=*/false,
+  return make_request(driver, send_message, std::string(), /*reliable=*/false,
                       std::move(payload));
 }
 
@@ -43,7 +59,7 @@ request<result<>> reliable_request(cluster_driver& driver, std::string_view to,
     return completed_request(driver, std::move(check));
   if (auto check = check_peer(driver, to); check.error)
     return completed_request(driver, std::move(check));
-  return make_request(driver, &cluster_driver::send, std::string(to), /*reliable=*/true,
+  return make_request(driver, send_message, std::string(to), /*reliable=*/true,
                       std::move(payload));
 }
 
@@ -58,7 +74,7 @@ request<result<query_result>> query_request(cluster_driver& driver, question req
   }
   return make_request<query_result>(
       driver, [req = std::move(req), timeout](cluster_driver& self, swim::command_id id) {
-        self.forward_command(swim::query_command{id, req, clamp_timeout(timeout)});
+        self.forward_command(swim::query_command{id, req, protocol_timeout(timeout)});
       });
 }
 
@@ -68,7 +84,7 @@ using cluster_detail::cluster_driver;
 using std::chrono::milliseconds;
 
 listener messenger::on_message(std::function<void(const message&)> function) const {
-  return add_listener(cluster_driver::of(*cluster_), std::move(function));
+  return add_listener(cluster_driver::of(*cluster_).dispatcher(), std::move(function));
 }
 
 listener messenger::on_query(std::string topic,
@@ -76,7 +92,7 @@ listener messenger::on_query(std::string topic,
   auto filtered = [topic = std::move(topic), function = std::move(function)](const auto& incoming) {
     if (function && incoming.topic == topic) function(incoming);
   };
-  return cluster_detail::add_listener<incoming_query>(cluster_driver::of(*cluster_),
+  return cluster_detail::add_listener<incoming_query>(cluster_driver::of(*cluster_).dispatcher(),
                                                       std::move(filtered));
 }
 

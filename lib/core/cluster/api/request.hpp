@@ -6,6 +6,7 @@
 #include <chrono>
 #include <functional>
 #include <lifering/detail/throw_if.hpp>
+#include <lifering/detail/timeout.hpp>
 #include <memory>
 #include <string_view>
 #include <utility>
@@ -62,9 +63,9 @@ class public_operation final : public cluster_driver::operation {
   const receiver done_;
 };
 
-/// Limits a timeout to a year, so that adding it to a time point can't overflow.
-inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milliseconds(1)) {
-  return std::clamp<milliseconds>(timeout, min, std::chrono::hours(24 * 365));
+/// The protocol needs a positive timeout.
+inline milliseconds protocol_timeout(milliseconds timeout) {
+  return std::max(detail::bounded(timeout), milliseconds(1));
 }
 
 /// Opens the gossip port if nothing has yet, and returns whether the driver is running. A stopped
@@ -100,22 +101,26 @@ request<result<Value>> completed_request(const cluster_driver& driver, outcome e
 template <class Value = void>
 request<result<Value>> leave_request(cluster_driver& driver, milliseconds timeout) {
   if (driver.leave_if_unopened()) return completed_request<Value>(driver, {});
-  return make_request<Value>(driver, &cluster_driver::leave, clamp_timeout(timeout));
+  return make_request<Value>(driver, &cluster_driver::leave, protocol_timeout(timeout));
 }
 
 /// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
 /// confirm: that they have the same rings as we do (for cluster::await_agreement()), or that they
-/// know this member's latest change (for extension::confirmed()).
+/// know this member's latest change (for operator_commands::confirmed()).
 template <class Value = void>
 auto agreement_request(cluster_driver& driver, milliseconds timeout,
                        swim::confirmation wanted = swim::confirmation::same_rings) {
-  return make_request<Value>(driver, &cluster_driver::agree, clamp_timeout(timeout), wanted);
+  return make_request<Value>(driver, &cluster_driver::agree, protocol_timeout(timeout), wanted);
 }
 
 /// Makes a request that sends a question to peers and collects their responses. It implements
 /// messenger::query(), and is also used to change pins.
 request<result<query_result>> query_request(cluster_driver& driver, question req,
                                             milliseconds timeout);
+
+/// The two forms of cluster::update(). Both throw if the change is invalid.
+request<result<>> update_request(cluster_driver& driver, member_update change);
+void update_and_wait(cluster_driver& driver, member_update change);
 
 /// Checks that this member is running, and that `peer`, if given, is another present member.
 inline outcome check_peer(cluster_driver& driver, std::optional<std::string_view> peer) {
@@ -129,9 +134,9 @@ inline outcome check_peer(cluster_driver& driver, std::optional<std::string_view
 /// Registers a listener, and returns its public handle. The handle doesn't keep the dispatcher
 /// alive.
 template <class Value>
-listener add_listener(const cluster_driver& driver, std::function<void(const Value&)> function) {
-  const listener_id id = driver.dispatcher().add_listener(std::move(function));
-  return listener([weak = driver.dispatcher().weak_from_this(), id] {
+listener add_listener(dispatcher& events, std::function<void(const Value&)> function) {
+  const listener_id id = events.add_listener(std::move(function));
+  return listener([weak = events.weak_from_this(), id] {
     if (const auto alive = weak.lock()) alive->remove_listener(id);
   });
 }

@@ -25,10 +25,10 @@ result<> require_slots(const ring_table& ring) {
 /// Lists all keys that are pinned to a member, with their owners on the ring of that service.
 std::vector<pin_status> pins_on(const cluster_driver& driver, const std::string& service) {
   std::vector<pin_status> all;
-  const member_list members = driver.publisher().members();
-  const ring_snapshot ring = driver.publisher().snapshot(service);
+  const cluster_view current = driver.publisher().view(service);
+  const ring_snapshot& ring = current.ring;
   if (!require_slots(ring)) return all;
-  for (const member& each : members) {
+  for (const member& each : current.members) {
     for (const auto& [key, generation] : each.claims.pins) {
       const ring_node* owner = ring.owner(key);
       all.push_back({key, each.name, ring.segment(key), owner != nullptr ? owner->name : ""});
@@ -49,7 +49,7 @@ class pin_change {
   pin_change(const cluster& self, std::string_view key, milliseconds timeout)
       : driver_(cluster_driver::of(self)),
         key_(key),
-        deadline_(steady_now() + clamp_timeout(timeout)) {}
+        deadline_(steady_now() + protocol_timeout(timeout)) {}
 
   request<result<>> pin(std::string_view member) const {
     return make_operation([*this, name = std::string(member)](const step_handler& then) {
@@ -222,7 +222,7 @@ listener routing::on_change(std::function<void(const ring_event&)> function) con
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);
   };
-  return cluster_detail::add_listener<ring_event>(cluster_driver::of(*cluster_),
+  return cluster_detail::add_listener<ring_event>(cluster_driver::of(*cluster_).dispatcher(),
                                                   std::move(filtered));
 }
 

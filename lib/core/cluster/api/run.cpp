@@ -17,16 +17,14 @@ namespace {
 /// Takes SIGTERM and SIGINT while it exists.
 class leave_signals final : component {
  public:
-  explicit leave_signals(const cluster& member) : member_(member) {
-    member_.attach(*this);
+  explicit leave_signals(const cluster& member) : host_(member, *this) {
     if (!signal_watch::is_sigterm_blocked()) return;
     // Runbook: "SIGTERM is blocked"
-    member_.log(
+    log_of(member)(
         log_level::warning,
         "SIGTERM is blocked in the thread that called run(), so it may not make this member "
         "leave. Unblock it, or turn off run_options::handle_signals and call leave() yourself.");
   }
-  ~leave_signals() override { member_.detach(*this); }
 
   bool has_arrived() const { return watch_.has_signal(); }
   /// Returns false if the member ends first.
@@ -38,10 +36,29 @@ class leave_signals final : component {
   }
   void on_end() override { watch_.cancel(); }
 
-  const extension member_;
   const signal_watch watch_;
   std::atomic<bool> has_served_{false};
+  host host_;
 };
+
+/// Throws unless this thread may make the one call of cluster::run(), with these settings.
+void begin_run(cluster_driver& driver, const run_options& settings) {
+  if (driver.is_forked_child()) throw_if(problem{errc::stopped, forked_message});
+  if (driver.is_protocol_thread() || driver.is_listener_or_callback_thread()) {
+    throw_if(problem{errc::would_deadlock,
+                     "run() was called from a listener, a callback or a transport, whose thread it "
+                     "would block forever; call it from main()"});
+  }
+  if (settings.is_healthy && driver.was_told_to_serve()) {
+    throw_if(problem{errc::invalid_option,
+                     "run() was called with is_healthy after start() or serve(), which let the "
+                     "member take keys without that check; call only run(), and listen for a "
+                     "readiness_event to learn when the member serves"});
+  }
+  if (driver.run_state().claim_run()) return;
+  throw_if(problem{driver.run_state().has_ended() ? errc::stopped : errc::busy,
+                   "run() has already been called; a cluster object can run only once"});
+}
 
 /// Runs a started member until it has ended, and its components have finished their requests.
 result<> serve_until_end(cluster& member, const run_options& options,
@@ -53,9 +70,9 @@ result<> serve_until_end(cluster& member, const run_options& options,
     make_request(driver, &cluster_driver::serve_when_joined).begin(nullptr);
   }
   // A member that has ended before we attached would never cancel the wait.
-  if (signals && !driver.has_ended() && signals->wait())
+  if (signals && !driver.run_state().has_ended() && signals->wait())
     leave_request(driver, options.leave_timeout).begin(nullptr);
-  result<> outcome = driver.wait_for_end();
+  result<> outcome = driver.run_state().wait_for_end();
   driver.components().for_each([](component& each) { each.finish_requests(); });
   return outcome;
 }
@@ -77,7 +94,7 @@ std::optional<problem> run_options::validate() const {
 
 int cluster::run(const run_options& settings) {
   throw_if(settings.validate());
-  driver_->begin_run(settings);
+  cluster_detail::begin_run(*driver_, settings);
   std::optional<cluster_detail::leave_signals> signals;
   if (settings.handle_signals) signals.emplace(*this);
 

@@ -16,6 +16,17 @@ const published_ring& service_rings::keep(std::string_view service) {
 std::shared_ptr<const published_ring> service_rings::build(std::string_view service,
                                                            const present_members::list& members) {
   const base::unique_lock lock(cache_mutex_);
+  return build_cached(service, members);
+}
+
+ring_snapshot service_rings::snapshot(std::string_view service,
+                                      const present_members::list& members) {
+  const base::unique_lock lock(cache_mutex_);
+  return build_cached(service, members)->view().keep();
+}
+
+const std::shared_ptr<published_ring>& service_rings::build_cached(
+    std::string_view service, const present_members::list& members) {
   const auto found = std::ranges::find_if(
       cache_, [service](const cached_ring& each) { return each.ring->service() == service; });
   if (found != cache_.end()) {

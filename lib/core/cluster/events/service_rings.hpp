@@ -45,6 +45,8 @@ class service_rings {
   /// changed. Thread-safe.
   std::shared_ptr<const published_ring> build(std::string_view service,
                                               const present_members::list& members);
+  /// Like build(), but a later call for other members doesn't change the result.
+  ring_snapshot snapshot(std::string_view service, const present_members::list& members);
 
   /// Whether keep() has been called for any service, so that its ring must be updated. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
@@ -60,6 +62,9 @@ class service_rings {
     present_members::list members{};
   };
 
+  const std::shared_ptr<published_ring>& build_cached(std::string_view service,
+                                                      const present_members::list& members)
+      LIFERING_REQUIRES(cache_mutex_);
   /// Builds the service's ring, and adds it to the rings that are kept up to date.
   const published_ring& add(std::string_view service);
 

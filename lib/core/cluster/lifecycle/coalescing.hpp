@@ -4,7 +4,7 @@
 #include <cstddef>
 
 #include "base/time.hpp"
-#include "internal/extension.hpp"
+#include "internal/diagnostics.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -14,7 +14,7 @@ namespace lifering::cluster_detail {
 class coalescer {
  public:
   /// `length` is the coalescing period.
-  explicit coalescer(base::duration length = extension::ring_coalescing_time()) noexcept
+  explicit coalescer(base::duration length = default_coalescing_time) noexcept
       : length_(length) {}
 
   /// Starts a period.

@@ -22,7 +22,7 @@ struct outcome {
   std::size_t count = 0;
   member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
   query_result replies{};
-  /// What extension::inspect() has found out about the process at an address.
+  /// What member_diagnostics::inspect() has found out about the process at an address.
   inspection inspected{};
 
   /// The outcome of a command to the protocol.

@@ -10,7 +10,7 @@
 
 #include "base/time.hpp"
 #include "cluster/lifecycle/readiness.hpp"
-#include "internal/extension.hpp"
+#include "internal/component.hpp"
 
 namespace lifering::cluster_detail {
 

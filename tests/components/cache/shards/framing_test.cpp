@@ -1,4 +1,4 @@
-// The cache's hello, frames and codec, between two ends in memory. ../secure_channel_test.cpp
+// The cache's hello, frames and codec, between two ends in memory. secure_channel_test.cpp
 // tests the secure channel itself.
 #include "cache/wire/framing.hpp"
 

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "cluster/facade_support.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
 
@@ -35,7 +36,7 @@ struct flapping_cluster {
 
   /// For how much longer "i" reports that it is under flap damping, or nothing if it is not.
   std::optional<std::chrono::seconds> damping_left() {
-    return lifering::extension(flapper()).condition().flap_damping_left;
+    return lifering::member_diagnostics(flapper()).condition().flap_damping_left;
   }
 
   /// Isolates "i" until it has failed, and leaves it isolated. A failure counts towards flap

@@ -3,7 +3,7 @@
 #include <list>
 
 #include "cluster/facade_support.hpp"
-#include "internal/extension.hpp"
+#include "internal/operator_commands.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/inspection/held.hpp"
 
@@ -56,7 +56,7 @@ TEST_CASE("a peer confirms a drain only after it has rebuilt its ring", "[handof
   REQUIRE(slow.await_agreement(patience));
   REQUIRE(lifering_test::held(slow.ring()).find("late") != nullptr);
   late.drain();
-  CHECK(lifering::extension(late).confirmed(300ms).outcome.error() == errc::timed_out);
+  CHECK(lifering::operator_commands(late).confirmed(300ms).outcome.error() == errc::timed_out);
   CHECK(lifering_test::held(slow.ring()).find("late") != nullptr);
   auto confirmed = std::async(std::launch::async, [&] { return late.leave(patience); });
   while (confirmed.wait_for(10ms) != std::future_status::ready)

@@ -4,6 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "cluster/lifecycle/flapping_cluster.hpp"
+#include "internal/host.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
@@ -17,7 +18,6 @@ using lifering::cluster;
 using lifering::end_cause;
 using lifering::end_event;
 using lifering::errc;
-using lifering::extension;
 using lifering::member_phase;
 using lifering::result;
 
@@ -198,8 +198,8 @@ TEST_CASE(
   options.level = lifering::log_level::info;
   options.log = [&](lifering::log_level, std::string_view line) { last_line = line; };
   cluster member(options);
-  extension(member).attach(queue, "queue");
-  extension(member).report(queue, lifering::component_report{});
+  const lifering::host host(member, queue, "queue");
+  host.report(lifering::component_report{});
   start_serving(member).leave(400s, ignore_result);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   member.leave(800s, ignore_result);
@@ -221,16 +221,15 @@ TEST_CASE(
     slow_component queue;
     pair_of_members both(never_failing_options("b"));
     cluster& member = both.second;
-    extension(member).attach(queue, "queue");
-    extension(member).report(queue, lifering::component_report{});
+    const lifering::host host(member, queue, "queue");
+    host.report(lifering::component_report{});
     std::optional<freezer> frozen;
     if (has_unresponsive_peer) frozen.emplace(both.first);
     member.leave(480ms, ignore_result);
     REQUIRE(eventually([&] { return queue.calls == 1; }));
     std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
-    extension(member).report(queue,
-                             {{.settled_in = member_phase::draining,
+    host.report({{.settled_in = member_phase::draining,
                                .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
     // On a busy machine our report may come too late. That attempt doesn't count.
     return is_waiting && wait_for_end(member).outcome.error() == errc::keys_lost ? 0s : 2s;
@@ -241,17 +240,18 @@ TEST_CASE("a leave reports a loss even if its own announcement unsettles the com
           "[lifecycle]") {
   struct unsettled_by_announcement final : lifering::component {
     void on_view_change() override {
-      if (member->self().state == lifering::member_state::left)
-        extension(*member).report(*this, lifering::component_report{});
+      if (host->view().self.state == lifering::member_state::left)
+        host->report(lifering::component_report{});
     }
-    cluster* member = nullptr;
+    const lifering::host* host = nullptr;
   } queue;
   pair_of_members both(never_failing_options("b"));
   cluster& member = both.second;
-  queue.member = &member;
-  extension(member).attach(queue, "queue");
-  extension(member).report(queue, {{.settled_in = member_phase::draining,
-                                    .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
+  const lifering::host host(member, queue, "queue");
+  queue.host = &host;
+  host.view();
+  host.report({{.settled_in = member_phase::draining,
+                .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
   CHECK(member.leave(1min).error() == errc::keys_lost);
 }
 

@@ -2,6 +2,8 @@
 #include <future>
 
 #include "cluster/facade_support.hpp"
+#include "internal/host.hpp"
+#include "internal/operator_commands.hpp"
 #include "support/assertions/attempts.hpp"
 #include "support/assertions/catch.hpp"
 
@@ -25,7 +27,6 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   event_recorder seen;
   lifering::component queue;
   cluster member(member_options("a"));
-  const lifering::extension host(member);
   seen.attach(member);
   std::vector<std::string> expected;
   const auto becomes = [&](const std::string& state) {
@@ -37,14 +38,14 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   lifering::detail::open_port(member);
   becomes("this member is joining: the application has not called run() or start() yet");
   CHECK_FALSE(member.owner("key"));
-  host.stay_joining();
+  lifering::operator_commands(member).stay_joining();
   becomes("this member is joining");
   member.serve();
   becomes("ready");
-  host.attach(queue, "queue");
-  host.report(queue, lifering::component_report{.available = false});
+  lifering::host host(member, queue, "queue");
+  host.report(lifering::component_report{.available = false});
   becomes(R"(this member is unable to serve requests: waiting for "queue")");
-  host.detach(queue);
+  host.stop();
   becomes("ready");
   member.drain();
   becomes("this member is draining");
@@ -62,7 +63,6 @@ TEST_CASE("readiness changes immediately when a component becomes unavailable or
   auto options = member_options("a");
   options.protocol.probe_interval = 1min;
   cluster member(options);
-  const lifering::extension host(member);
   member.on_event([&](const readiness_event& now) { is_ready = now.readiness.ready; });
   member.serve();
   // The member's own timer would notice each change, but only once a second.
@@ -70,10 +70,9 @@ TEST_CASE("readiness changes immediately when a component becomes unavailable or
     const auto began = std::chrono::steady_clock::now();
     for (int round = 0; round < 5; ++round) {
       REQUIRE(eventually([&] { return is_ready.load(); }));
-      host.attach(queue, "queue");
-      host.report(queue, lifering::component_report{.available = false});
+      lifering::host host(member, queue, "queue");
+      host.report(lifering::component_report{.available = false});
       REQUIRE(eventually([&] { return !is_ready; }));
-      host.detach(queue);
     }
     return std::chrono::steady_clock::now() - began;
   }));
@@ -83,17 +82,18 @@ TEST_CASE("a component that becomes available during a leave doesn't make the me
           "[readiness]") {
   struct slow_starter : lifering::component {
     void on_leave(std::chrono::milliseconds) override {
-      lifering::extension(*member).report(*this,
-                                          {{.settled_in = lifering::member_phase::draining}});
+      host->report({{.settled_in = lifering::member_phase::draining}});
       was_ready = member->readiness().ready;
     }
     const cluster* member = nullptr;
+    const lifering::host* host = nullptr;
     bool was_ready = true;
   } queue;
   cluster member(member_options("a"));
   queue.member = &member;
-  lifering::extension(member).attach(queue, "queue");
-  lifering::extension(member).report(queue, lifering::component_report{.available = false});
+  const lifering::host host(member, queue, "queue");
+  queue.host = &host;
+  host.report(lifering::component_report{.available = false});
   start_serving(member).leave().or_throw();
   CHECK_FALSE(queue.was_ready);
 }

@@ -2,6 +2,8 @@
 #include <lifering/cluster/routing.hpp>
 
 #include "cluster/facade_support.hpp"
+#include "internal/internal_services.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/inspection/held.hpp"
 
@@ -146,8 +148,8 @@ TEST_CASE("the members_unreplaced metric counts a crashed member only if it owne
   if (role == "observer") both.second.update({.weight = 0});
   REQUIRE(both.second.await_agreement(patience));
   both.second.stop();
-  REQUIRE(eventually([&] { return lifering::extension(both.first).unreplaced().size() == 1; }));
-  CHECK(lifering::extension(both.first).missing().empty() == (role != "serving"));
+  REQUIRE(eventually([&] { return lifering::member_diagnostics(both.first).unreplaced().size() == 1; }));
+  CHECK(lifering::member_diagnostics(both.first).missing().empty() == (role != "serving"));
   CHECK(stat(both.first, "members_unreplaced") == (role == "serving" ? 1 : 0));
   CHECK(stat(both.first, "members_failed") == 1);
   CHECK(monitor(both.second).protocol_lag() == 0ms);

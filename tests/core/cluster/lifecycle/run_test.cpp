@@ -4,7 +4,7 @@
 #include <future>
 
 #include "cluster/facade_support.hpp"
-#include "internal/extension.hpp"
+#include "internal/operator_commands.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/members/log_recorder.hpp"
 
@@ -97,11 +97,11 @@ TEST_CASE("an uncordon before run() gives the member no keys until its health ch
   log_recorder log;
   cluster member(logged_to(log));
   REQUIRE(monitor(member).join());
-  lifering::extension(member).uncordon();
+  lifering::operator_commands(member).uncordon();
   CHECK(member.self().phase == member_phase::joining);
   const background_run run(member, {.is_healthy = [&] { return passes.load(); }});
   REQUIRE(eventually([&] { return log.contains("The health check failed"); }));
-  lifering::extension(member).uncordon();
+  lifering::operator_commands(member).uncordon();
   CHECK(member.self().phase == member_phase::joining);
   passes = true;
   CHECK(reaches(member, member_phase::serving));

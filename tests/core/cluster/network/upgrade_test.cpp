@@ -12,6 +12,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "internal/build_version.hpp"
+#include "internal/member_diagnostics.hpp"
 #include "support/assertions/catch.hpp"
 
 namespace lifering_test::upgrades {
@@ -299,7 +300,7 @@ TEST_CASE(
   CHECK(monitor(too_new).join(seeds_of(running), patience).error() ==
         lifering::errc::wrong_version);
   CHECK(eventually([&] {
-    return std::ranges::count(lifering::extension(running).rejections(),
+    return std::ranges::count(lifering::member_diagnostics(running).rejections(),
                               make_error_code(lifering::errc::wrong_version),
                               &lifering::rejection::reason) > 0;
   }));

@@ -1,5 +1,5 @@
 // The secure channel, between two ends in memory.
-#include "cache/wire/secure_channel.hpp"
+#include "wire/encryption/secure_channel.hpp"
 
 #include <sodium.h>
 
@@ -9,7 +9,7 @@
 #include "support/assertions/catch.hpp"
 #include "wire/keys.hpp"
 
-namespace lifering::cache_detail::channel_tests {
+namespace lifering::wire::channel_tests {
 namespace {
 
 using frames = std::vector<std::string>;
@@ -234,4 +234,4 @@ TEST_CASE("an unencrypted channel detects that encryption has been turned on") {
 }
 
 }  // namespace
-}  // namespace lifering::cache_detail::channel_tests
+}  // namespace lifering::wire::channel_tests

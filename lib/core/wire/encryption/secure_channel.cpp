@@ -1,4 +1,4 @@
-#include "cache/wire/secure_channel.hpp"
+#include "wire/encryption/secure_channel.hpp"
 
 #include <sodium.h>
 
@@ -9,7 +9,7 @@
 #include "base/check.hpp"
 #include "wire/limits.hpp"
 
-namespace lifering::cache_detail {
+namespace lifering::wire {
 namespace {
 
 constexpr std::size_t greeting_versions_size = 2;
@@ -31,7 +31,7 @@ secure_channel::secure_channel(const channel_protocol& protocol,
                                std::shared_ptr<const keyring> keys, bool dials, std::string hello)
     : protocol_(protocol), keys_(std::move(keys)), is_dialer_(dials), hello_(std::move(hello)) {
   LIFERING_CHECK(sodium_init() >= 0);
-  LIFERING_CHECK(hello_.size() + frame_tag_size <= wire::max_handshake_frame);
+  LIFERING_CHECK(hello_.size() + frame_tag_size <= max_handshake_frame);
   if (dials) send_greeting(primary_key_id());
 }
 
@@ -114,7 +114,7 @@ std::optional<std::string_view> secure_channel::receive(std::span<char>& input) 
   if (!status_ || input.size() < frame_length_size) return std::nullopt;
   const std::uint64_t length = base::read_little_endian(input.first(frame_length_size));
   if (length >
-      (awaited_ == awaited_frame::message ? protocol_.max_frame : wire::max_handshake_frame))
+      (awaited_ == awaited_frame::message ? protocol_.max_frame : max_handshake_frame))
     status_ = wrong_protocol();
   if (!status_ || length > input.size() - frame_length_size) return std::nullopt;
   const auto frame = input.subspan(frame_length_size, static_cast<std::size_t>(length));
@@ -155,4 +155,4 @@ void secure_channel::append_frame(std::string_view body) {
                                             sending_.next_nonce().data(), sending_.key.data());
 }
 
-}  // namespace lifering::cache_detail
+}  // namespace lifering::wire

@@ -1,5 +1,5 @@
-// The bytes of one connection between cache nodes: handshake, frames and encryption. It uses
-// no socket and no clock.
+// The bytes of a connection that stays open between two members: handshake, frames and encryption.
+// It uses no socket and no clock.
 //
 //     dialer                    acceptor
 //     greeting          -->
@@ -23,7 +23,7 @@
 #include <string>
 #include <string_view>
 
-namespace lifering::cache_detail {
+namespace lifering::wire {
 
 /// The protocol that runs on a channel. lib/protocols.md has the rules for versions.
 struct channel_protocol {
@@ -94,4 +94,4 @@ class secure_channel {
   result<> status_;
 };
 
-}  // namespace lifering::cache_detail
+}  // namespace lifering::wire

@@ -1,0 +1,76 @@
+// The inputs and the deadline of a thread that drives a state machine.
+#pragma once
+
+#include <algorithm>
+#include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <utility>
+#include <vector>
+
+#include "base/system/clock_and_seed.hpp"
+#include "base/threads/mutex.hpp"
+
+namespace lifering::base {
+
+/// Thread-safe. No function but run() blocks, so its caller may hold a lock.
+class mailbox {
+ public:
+  /// Does what is due, and returns the steady_now() at which it must be called again, or `never`.
+  using step = std::function<time_point()>;
+
+  /// Makes run() call `task`, and then its step. After close(), the task is dropped.
+  void post(std::function<void()> task) {
+    const unique_lock lock(mutex_);
+    if (is_closed_) return;
+    if (task) tasks_.push_back(std::move(task));
+    has_news_ = true;
+    changed_.notify_one();
+  }
+
+  void wake() { post(nullptr); }
+
+  /// Makes run() return after its current call.
+  void close() {
+    unique_lock lock(mutex_);
+    is_closed_ = true;
+    changed_.notify_one();
+    const auto dropped = std::move(tasks_);
+    lock.unlock();
+  }
+
+  /// Calls `advance` immediately, after the posted tasks, and at its deadline. It may be early.
+  void run(const step& advance) {
+    for (time_point deadline{};; deadline = advance()) {
+      for (const auto& task : take(deadline))
+        if (!is_closed()) task();
+      if (is_closed()) return;
+    }
+  }
+
+  bool is_closed() const {
+    const unique_lock lock(mutex_);
+    return is_closed_;
+  }
+
+ private:
+  std::vector<std::function<void()>> take(time_point deadline) {
+    // The steady clock stops while the host is suspended, and a remote deadline could overflow.
+    const duration wait = std::min<duration>(deadline - steady_now(), std::chrono::minutes(1));
+    unique_lock lock(mutex_);
+    if (wait > duration::zero()) {
+      changed_.wait_for(lock, wait,
+                        [this]() LIFERING_REQUIRES(mutex_) { return has_news_ || is_closed_; });
+    }
+    has_news_ = false;
+    return std::exchange(tasks_, {});
+  }
+
+  mutable mutex mutex_;
+  std::condition_variable changed_;
+  std::vector<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
+  bool has_news_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace lifering::base
