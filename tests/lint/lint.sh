@@ -8,7 +8,7 @@
 set -euo pipefail
 
 since=$1 build=$2
-for program in git clang-tidy-22 flake8 mypy shellcheck; do
+for program in git clang-tidy-22 flake8 mypy python3 shellcheck; do
   command -v "$program" >/dev/null || { echo "SKIPPED: $program is not installed."; exit 77; }
 done
 # shellcheck source=/dev/null
@@ -36,9 +36,8 @@ lint() {
   ((${#files[@]} == 0)) || printf '%s\0' "${files[@]}" | xargs -0 -n 1 -P "$(nproc)" "${@:2}" || status=1
 }
 
-# Templates are checked where they are instantiated, so the filter admits the new headers, and no others.
-new_code="(^|/)($(IFS='|' && echo "${cpp[*]}"))\$"
-lint "${cpp[@]}" -- clang-tidy-22 --quiet -p "$build" --header-filter="$new_code" --extra-arg=-Wno-everything
+echo "clang-tidy-22: ${#cpp[@]} files"
+python3 -B "$(dirname "${BASH_SOURCE[0]}")/tidy_together.py" "$build" "${cpp[@]}" || status=1
 # Tests extend sys.path before they import their helpers, which E402 forbids. W503 and W504 contradict each other.
 lint "${python[@]}" -- flake8 --max-line-length=140 --ignore=E402,W503,W504
 lint "${typed[@]}" -- mypy --strict --cache-dir=/dev/null

@@ -7,7 +7,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 build=${1:-build/lint}
 
 # The database must list each source file, and the generated headers must exist.
-cmake --preset clang -B "$build" -D CMAKE_UNITY_BUILD=OFF -D LIFERING_BUILD_BENCHMARKS=ON >/dev/null
+cmake --preset clang -B "$build" -D CMAKE_UNITY_BUILD=OFF -D LIFERING_PRECOMPILE_HEADERS=OFF \
+  -D LIFERING_BUILD_BENCHMARKS=ON >/dev/null
 # Ninja would first compile every library on which a header's target depends, so only protoc's commands are run.
 ninja -C "$build" -t targets all | sed -n 's/^\([^/][^:]*[.]pb[.]h\): CUSTOM_COMMAND$/\1/p' |
   xargs ninja -C "$build" -t commands -s | bash -e

@@ -36,6 +36,16 @@ expect() {
 for file in lib/new.cpp lib/new.hpp tests/new.cpp examples/new.cpp; do
   expect "$file" "$redundant" misc-redundant-expression
 done
+# A source that is checked together with a later one, and a header that is checked only through a source.
+echo '#include "new.hpp"' >lib/second.cpp
+cat >../compile_commands.json <<END
+[{"directory": "$PWD", "file": "lib/new.cpp", "command": "c++ -std=c++23 -o both.dir/new.o -c lib/new.cpp"},
+ {"directory": "$PWD", "file": "lib/second.cpp", "command": "c++ -std=c++23 -o both.dir/second.o -c lib/second.cpp"}]
+END
+touch lib/new.hpp
+expect lib/new.cpp "$redundant" misc-redundant-expression
+expect lib/new.hpp "$redundant" misc-redundant-expression
+rm lib/second.cpp
 expect lib/new.cpp 'int number = "text";' clang-diagnostic-error
 expect tests/new.py "$unused" F401
 expect examples/new.py "$mistyped" assignment
