@@ -34,7 +34,7 @@ build() {
 
 # run_tests "TREE..." [ctest argument...]: one ctest runs the tests of all these trees, so that there is one result.
 run_tests() {
-  local trees runner=() log=$root/build/tests/ctest.log
+  local trees runner=() log=$root/build/tests/ctest.log results=$root/build/tests/results.xml status=0
   read -ra trees <<<"$1"
   mkdir -p build/tests
   printf 'subdirs("%s")\n' "${trees[@]/#/$root/build/}" >build/tests/CTestTestfile.cmake
@@ -53,11 +53,14 @@ run_tests() {
 END
 
   heading "Running tests"
+  rm -f "$results"
   "${runner[@]}" ctest --test-dir build/tests --output-on-failure --no-tests=error --output-log "$log" \
-    --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${@:2}" && return
+    --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${@:2}" \
+    --output-junit "$results" --test-output-size-passed 1000000 || status=$?
+  [[ ! -f $results ]] || python3 -B tests/support/report_skips.py "$results" || status=$?
+  ((status != 0)) || return 0
 
   # One test can have dozens of cases, and their output is far above ctest's summary.
-  local status=$?
   grep -aE 'FAILED:|^(FAIL|ERROR|AssertionError|SUMMARY):' "$log" | grep -v '^The following' | uniq | cut -c1-200 | sed -n 1,6p || true
   echo "The output of the failed tests is in $log."
   return "$status"
