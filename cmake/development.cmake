@@ -13,6 +13,9 @@ if(LIFERING_SANITIZE)
   endif()
 endif()
 
+# By default, g++ spends a tenth of its time on collecting garbage. Our largest unit needs 1.5 GB without that.
+target_compile_options(lifering_development INTERFACE $<$<CXX_COMPILER_ID:GNU>:--param=ggc-min-heapsize=1048576>)
+
 # A parent project's flags reach our sources too. Its warnings are about its own code, and with -Werror would stop its
 # build. And we need exceptions and RTTI, even if its own code does without.
 if(NOT PROJECT_IS_TOP_LEVEL)
@@ -45,8 +48,13 @@ target_compile_options(lifering_development INTERFACE -fmacro-prefix-map=${PROJE
 find_program(LIFERING_CCACHE ccache)
 mark_as_advanced(LIFERING_CCACHE)
 if(LIFERING_CCACHE AND NOT DEFINED CMAKE_CXX_COMPILER_LAUNCHER)
-  set(CMAKE_CXX_COMPILER_LAUNCHER
-    ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1 ${LIFERING_CCACHE})
+  set(settings CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1)
+  if(LIFERING_PRECOMPILE_HEADERS)  # A precompiled header names absolute paths, so it is valid only in its own clone.
+    set(settings CCACHE_SLOPPINESS=pch_defines,time_macros)
+    target_compile_options(lifering_development INTERFACE "$<$<CXX_COMPILER_ID:Clang>:SHELL:-Xclang -fno-pch-timestamp>")
+  endif()
+  # CCACHE_DEPEND saves a run of the preprocessor on each miss.
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env ${settings} CCACHE_DEPEND=1 ${LIFERING_CCACHE})
 endif()
 
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)

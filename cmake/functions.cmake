@@ -19,16 +19,34 @@ if(LIFERING_BUILD_TESTS AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   set(LIFERING_QUICK_TO_COMPILE $<$<CONFIG:RelWithDebInfo>:-Og>)
 endif()
 
+# For code that no request and no packet waits for. -O1 takes two thirds of the time of -O3.
+set(LIFERING_COLD $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
+
 # A shared library that lacks a symbol fails here and not in the user's program. Sanitizers leave theirs to the program,
 # and a parent project may have turned them on.
 if(PROJECT_IS_TOP_LEVEL AND NOT LIFERING_SANITIZE)
   set(LIFERING_NO_UNDEFINED LINKER:--no-undefined)
 endif()
 
-# What LIFERING_PRECOMPILE_HEADERS precompiles.
-set(LIFERING_COMMON_HEADERS
-  <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <functional> <future> <map>
-  <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>)
+# How the code of a library is compiled.
+function(lifering_compile_as_layer target)
+  set_target_properties(${target} PROPERTIES
+    CXX_EXTENSIONS OFF
+    CXX_VISIBILITY_PRESET hidden
+    VISIBILITY_INLINES_HIDDEN ON
+    POSITION_INDEPENDENT_CODE ON
+    EXCLUDE_FROM_ALL ON)
+  target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
+endfunction()
+
+if(LIFERING_PRECOMPILE_HEADERS)
+  lifering_precompiled_header(layer
+    <asio/io_context.hpp> <asio/ip/tcp.hpp> <asio/ip/udp.hpp> <asio/post.hpp> <asio/steady_timer.hpp> <asio/strand.hpp>)
+  lifering_compile_as_layer(lifering_layer_headers)
+  target_link_libraries(lifering_layer_headers PRIVATE lifering_usage Threads::Threads)
+  lifering_precompiled_header(program <iostream>)
+  target_link_libraries(lifering_program_headers PRIVATE Threads::Threads)
+endif()
 
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
@@ -49,26 +67,9 @@ function(lifering_layer name)
     endif()
     target_link_libraries(${target} PUBLIC ${link})
   endforeach()
-  set_target_properties(${target} PROPERTIES
-    CXX_EXTENSIONS OFF
-    CXX_VISIBILITY_PRESET hidden
-    VISIBILITY_INLINES_HIDDEN ON
-    POSITION_INDEPENDENT_CODE ON
-    EXCLUDE_FROM_ALL ON)
-  target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
-  if(LIFERING_PRECOMPILE_HEADERS AND name STREQUAL "base")
-    target_precompile_headers(${target} PRIVATE ${LIFERING_COMMON_HEADERS})
-  elseif(LIFERING_PRECOMPILE_HEADERS)
-    target_precompile_headers(${target} REUSE_FROM lifering_base)
-    # The compiler accepts them only with the macros with which they were compiled.
-    target_compile_definitions(${target} PRIVATE $<TARGET_PROPERTY:lifering_base,COMPILE_DEFINITIONS>)
-  endif()
-  # Generated sources aren't ours to tidy.
+  lifering_compile_as_layer(${target})
+  lifering_use_precompiled_header(${target} layer)
   foreach(source IN LISTS arg_SOURCES)
-    cmake_path(IS_PREFIX PROJECT_BINARY_DIR ${source} NORMALIZE is_generated)
-    if(is_generated)
-      set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS -w)
-    endif()
     # We include Protobuf's headers with their directory, and they include each other by bare names.
     if(source MATCHES "^((.*/generated)/.*)/[^/]*[.]pb[.]h$")
       target_include_directories(${target} SYSTEM PRIVATE ${CMAKE_MATCH_1} ${CMAKE_MATCH_2})
@@ -96,7 +97,9 @@ function(lifering_messages out directory)
       DEPENDS ${inputs} ${LIFERING_PROTOC}
       COMMENT "Generating C++ sources from ${name}.proto"
       VERBATIM)
-    list(APPEND messages ${outputs})
+    # Generated code isn't ours to tidy, so it is included from a system directory. With -w, it could not join its layer's unit.
+    file(CONFIGURE OUTPUT ${generated}/${name}.pb.cpp CONTENT "#include <${directory}/${name}.pb.cc>\n")
+    list(APPEND messages ${generated}/${name}.pb.cpp ${generated}/${name}.pb.h)
   endforeach()
   set(${out} ${messages} PARENT_SCOPE)
 endfunction()
@@ -108,10 +111,7 @@ function(lifering_private_objects target)
   if(BUILD_SHARED_LIBS)
     add_library(${target} OBJECT EXCLUDE_FROM_ALL ${ARGN})
     target_link_libraries(${target} PRIVATE lifering_usage lifering_development)
-    set_target_properties(${target} PROPERTIES
-      CXX_VISIBILITY_PRESET hidden
-      VISIBILITY_INLINES_HIDDEN ON
-      POSITION_INDEPENDENT_CODE ON)
+    lifering_compile_as_layer(${target})
   endif()
 endfunction()
 
@@ -151,6 +151,7 @@ function(lifering_program name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;LINKS")
   add_executable(${name} ${arg_SOURCES})
   target_link_libraries(${name} PRIVATE lifering::lifering ${arg_LINKS} lifering::asio lifering_development)
+  lifering_use_precompiled_header(${name} program)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
@@ -177,6 +178,7 @@ function(lifering_grpc_service target proto)
       --cpp_out=${out} --grpc_cpp_out=${out} --plugin=protoc-gen-grpc_cpp=${LIFERING_GRPC_CPP_PLUGIN} ${ARGN}
     DEPENDS ${proto})
   add_library(${target} OBJECT ${out}/${name}.pb.cc ${out}/${name}.grpc.pb.cc)
+  target_compile_options(${target} PRIVATE ${LIFERING_QUICK_TO_COMPILE})
   target_include_directories(${target} SYSTEM PUBLIC ${out})
   target_link_libraries(${target} PUBLIC PkgConfig::lifering_grpcpp)
   # An installed gRPC is built without assertions and AddressSanitizer. Both would change its classes and those of Abseil.

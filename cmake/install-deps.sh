@@ -22,7 +22,7 @@ core=(
 )
 build=("${core[@]}" libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev libsqlite3-dev libtoml11-dev nlohmann-json3-dev)
 build+=('libcurl4-openssl-dev|libcurl4-gnutls-dev')
-test=('catch2|libcatch2-dev' ccache python3)
+test=('catch2|libcatch2-dev' ccache mold python3)
 all=(
   clang-tidy-22 flake8 git mypy shellcheck
   chromium clang-22 clang-format-22 curl libbenchmark-dev libclang-rt-22-dev prometheus spin

@@ -3,7 +3,7 @@
 #
 # This reaches whatever can include our internal headers: the layers, and the tests and the program that link them.
 
-# Asio's namespace, and what Asio 1.18 to 1.36 declare outside of it or as extern "C".
+# Asio's namespace, and what Asio 1.18 to 1.40 declare outside of it or as extern "C".
 foreach(name
     asio asio_detail_posix_thread_function asio_signal_handler
     asio_handler_alloc_helpers asio_handler_cont_helpers asio_handler_invoke_helpers

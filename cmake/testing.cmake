@@ -14,27 +14,29 @@ list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 # The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.
 set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade|state_map")
 
+# Optimizing Catch2's macros takes longer than running them, so g++ uses -Og. A build without optimization keeps its flags, for
+# the debugger.
+function(lifering_optimize_less target)
+  string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_FLAGS_${build_type} MATCHES "-O[^0]")
+    # Catch2 names the line of a failure by itself, so only a sanitizer needs tables of lines.
+    target_compile_options(${target} PRIVATE -Og $<$<NOT:$<BOOL:${LIFERING_SANITIZE}>>:-g0>)
+  endif()
+endfunction()
+
 # lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
 # A Catch2 program. OBJECT libraries don't pass their objects on, so LAYERS names each layer that it needs, directly or
-# not; a test of the whole library says LINKS lifering::lifering instead.
-#
-# Optimizing Catch2's macros takes longer than running them, so g++ uses -Og unless the program must be OPTIMIZED. A build
-# without optimization keeps its flags, for the debugger.
+# not; a test of the whole library says LINKS lifering::lifering instead. OPTIMIZED is for one that computes a lot.
 function(lifering_test_program target)
   cmake_parse_arguments(PARSE_ARGV 1 arg "OPTIMIZED" "" "SOURCES;LAYERS;LINKS")
   list(TRANSFORM arg_LAYERS PREPEND lifering_)
   add_executable(${target} ${arg_SOURCES})
   target_link_libraries(${target} PRIVATE ${arg_LAYERS} ${arg_LINKS} lifering_test_support lifering_development)
   set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
-  if(LIFERING_PRECOMPILE_HEADERS)
-    target_precompile_headers(${target} REUSE_FROM lifering_test_headers)
-  endif()
-  string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
-  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED AND CMAKE_CXX_FLAGS_${build_type} MATCHES "-O[^0]")
-    target_compile_options(${target} PRIVATE -Og)
-    # Catch2 names the line of a failure by itself, so only a sanitizer needs tables of lines.
-    target_compile_options(${target} PRIVATE $<$<NOT:$<BOOL:${LIFERING_SANITIZE}>>:-g0>)
+  if(NOT arg_OPTIMIZED)
+    lifering_optimize_less(${target})
+    lifering_use_precompiled_header(${target} test)
   endif()
 endfunction()
 
@@ -127,6 +129,7 @@ function(lifering_add_test name)
   add_test(NAME ${name} COMMAND ${arg_COMMAND})
   set_tests_properties(${name} PROPERTIES
     LABELS "${arg_LABELS}" TIMEOUT ${arg_TIMEOUT} RESOURCE_GROUPS ${resource}:1 ${arg_PROPERTIES})
+  set_property(TEST ${name} APPEND PROPERTY SKIP_REGULAR_EXPRESSION "OK .skipped=")  # Python's unittest exits with 0 then.
   if("long" IN_LIST arg_LABELS)
     set_tests_properties(${name} PROPERTIES COST ${arg_TIMEOUT})  # ctest starts the costliest tests first.
   endif()
@@ -147,6 +150,7 @@ endfunction()
 function(lifering_check_headers)
   file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/include/*.hpp)
   list(FILTER headers EXCLUDE REGEX "flags[.]hpp$")  # They throw, and only our own programs include them.
+  list(FILTER headers EXCLUDE REGEX "/detail/")  # Only other headers include them.
   list(FILTER headers EXCLUDE REGEX "grpc")  # They require gRPC, so tests/adapters checks them.
   add_library(headers_alone OBJECT EXCLUDE_FROM_ALL)
   foreach(header IN LISTS headers)

@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-cmake --preset clang -B build/tidy -D LIFERING_BUILD_TESTS=OFF -D LIFERING_BUILD_EXAMPLES=OFF >/dev/null
+cmake --preset clang -B build/tidy -D LIFERING_BUILD_TESTS=OFF -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_PRECOMPILE_HEADERS=OFF >/dev/null
 mapfile -t generated < <(ninja -C build/tidy -t targets all | sed -n 's/^\(lib[^:]*\): CUSTOM_COMMAND$/\1/p' | grep -v '[.]util$')
 ninja -C build/tidy "${generated[@]}"
 

@@ -34,12 +34,14 @@ endif()
 lifering_grpc_service(echo_protocol echo.proto)
 lifering_test(grpc SOURCES grpc_test.cpp
   LINKS lifering::testing echo_protocol lifering::grpc lifering::ownership LABELS unit long WAITS)
+set_target_properties(grpc_test PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)  # gRPC requires NDEBUG.
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND NOT LIFERING_SANITIZE)
   # Many gRPC services are built without exceptions.
   lifering_program(echo_member SOURCES echo_member.cpp LINKS echo_protocol lifering::grpc)
   target_compile_options(echo_member PRIVATE -fno-exceptions)
+  set_target_properties(echo_member PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   lifering_add_test(grpc.load COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/grpc_load_test.py $<TARGET_FILE:echo_member>
     LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()

@@ -7,7 +7,8 @@
 # The targets that are named are really built first, without optimisation.
 set -euo pipefail
 
-options=(--preset dev -D LIFERING_WERROR=OFF -D LIFERING_BUILD_BENCHMARKS=OFF -D CMAKE_CXX_FLAGS= -D CMAKE_CXX_FLAGS_RELWITHDEBINFO=-O0)
+options=(--preset dev -D LIFERING_WERROR=OFF -D LIFERING_BUILD_BENCHMARKS=OFF -D LIFERING_PRECOMPILE_HEADERS=OFF
+  -D CMAKE_CXX_FLAGS= -D CMAKE_CXX_FLAGS_RELWITHDEBINFO=-O0)
 checked=short_tests
 if [[ $1 == --each-file ]]; then
   options=(--preset debug -D LIFERING_WERROR=ON -D LIFERING_BUILD_BENCHMARKS=ON)

@@ -18,7 +18,7 @@ lifering_layer(control
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}
   LINKS lifering lifering::microhttpd lifering::protobuf lifering::sodium nlohmann_json::nlohmann_json)
 # This library is built with -O1, because no lookup runs its code and -O3 takes 50 % longer to compile.
-target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
+target_compile_options(lifering_control PRIVATE ${LIFERING_COLD})
 
 lifering_companion(control LINKS lifering::microhttpd lifering::protobuf lifering::sodium)
 lifering_link_lookups(control)

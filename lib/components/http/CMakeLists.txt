@@ -10,5 +10,6 @@ set_source_files_properties(wire/parser.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSIO
   COMPILE_OPTIONS $<$<CXX_COMPILER_ID:Clang>:-Wno-inconsistent-missing-override>)
 # Older versions of Asio don't know that Clang has standard coroutines.
 target_compile_definitions(lifering_http PRIVATE ASIO_HAS_CO_AWAIT ASIO_HAS_STD_COROUTINE)
+set_target_properties(lifering_http PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 
 lifering_companion(http LINKS lifering::sodium)

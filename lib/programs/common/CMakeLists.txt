@@ -26,5 +26,5 @@ target_link_libraries(lifering_programs_common
     lifering_command_line lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>
     nlohmann_json::nlohmann_json
   PRIVATE lifering_development)
-target_compile_options(lifering_programs_common PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
+target_compile_options(lifering_programs_common PRIVATE ${LIFERING_COLD})
 set_target_properties(lifering_programs_common PROPERTIES CXX_EXTENSIONS OFF)
