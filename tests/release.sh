@@ -71,6 +71,9 @@ step_tidy() {
 }
 
 step_images() {
+  heading "The names of the base images"
+  python3 -B tests/package/recipes_test.py # build_image substitutes local images, so it would accept any name.
+
   base=${LIFERING_BASE:-lifering-base}
   if [[ -z ${LIFERING_BASE:-} ]] && ! has_image "$base"; then
     heading "The base image"

@@ -1,8 +1,10 @@
-"""Checks that the recipes of cmake/recipes still describe this tree. Only release.sh has the time to build through them."""
+"""Checks that the recipes of cmake/recipes still describe this tree, and that the Containerfiles use full image names. Only
+release.sh has the time to build through them."""
 
 import json
 import pathlib
 import re
+import string
 import types
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -39,3 +41,20 @@ same("Bazel's layers", (name[:-6] for name in rules if name.endswith("_layer")),
 same("Bazel's libraries", (name for name in rules if "visibility" in rules[name]), options | {"lifering", "balancer", "grpc", "testing"})
 floats, = found(r"^set\(LIFERING_EXACT_FLOATS (.*)\)", "cmake/functions.cmake")
 same("Bazel's flags for exact floats", set(bazel["_FLAGS"]) & set(floats.split()), floats.split())
+
+
+def short_image_names(containerfile):
+    """Returns the base images that lack a registry or a tag. Unlike Docker, buildah and podman have no default registry."""
+    defaults = dict(re.findall(r"^ARG (\w+)=(\S+)", containerfile, re.M))
+    stages = re.findall(r"^FROM .* AS (\S+)", containerfile, re.M)
+    sources = re.findall(r"^(?:FROM (?:--\S+ )*|COPY .*--from=)(\S+)", containerfile, re.M)
+    images = {string.Template(source).substitute(defaults) for source in sources if source not in stages}
+    return sorted(image for image in images if not re.fullmatch(r"[^/]+\.[^/]+/[^:]+:.+", image))
+
+
+assert short_image_names("ARG A=a/b:1\nFROM $A AS a\nFROM c.io/d\nFROM c.io/d:1\nCOPY --from=a / /") == ["a/b:1", "c.io/d"]
+containerfiles = glob(["examples/**/Containerfile"])
+assert containerfiles
+for file in containerfiles:
+    names = short_image_names((ROOT / file).read_text())
+    assert not names, f"{file}: expected REGISTRY/NAME:TAG instead of {names}"
