@@ -72,6 +72,8 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0 # The linters check the files that were added after the first release.
+      # The steps run as root, and git rejects a checkout that another user owns.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/cache@v4
         with:
           path: /ccache
@@ -96,7 +98,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          fetch-depth: 0 # The upgrade test builds the first release.
+          fetch-depth: 0 # The upgrade test builds the previous release.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
       - run: bash cmake/install-toolchain.sh
       - run: bash tests/release.sh

@@ -21,3 +21,9 @@ if sed 's/runs-on:/run-on:/' .github/workflows/tests.yml | actionlint - >/dev/nu
   echo "actionlint has missed a misspelt key"
   exit 1
 fi
+
+count() { grep -c "$1" .github/workflows/tests.yml; }
+if [[ $(count 'fetch-depth: 0') != $(count 'git config .* safe.directory') ]]; then
+  echo "Each job that fetches the history must add the checkout to git's safe.directory"
+  exit 1
+fi
