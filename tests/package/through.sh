@@ -15,7 +15,7 @@ cd "$2/$tool"
 tools=$(realpath -m "../tools/$tool")
 jobs=${JOBS:-$(nproc)}
 components=(cache client compat control etcd http kubernetes ownership postgres)
-declare -A versions=([conan]=conan=2 [vcpkg]=vcpkg [bazel]=bazel=7.7.1) # Bazel 8 would download its rules for C++.
+declare -A versions=([conan]=conan=2 [vcpkg]=vcpkg [bazel]=bazel=9)
 
 skip() {
   echo "SKIPPED: $*"
@@ -109,14 +109,60 @@ bazel_module() {
 }
 
 # bazel_library MODULE TARGET [FLAGS OF THE LINKER [ATTRIBUTE]]: with the names that it has in Bazel's central registry.
-bazel_library() { bazel_module "$1" "cc_library(name = '$2', linkopts = ['${3:-}'], ${4:-})"; }
+bazel_library() {
+  bazel_module "$1" "load('@rules_cc//cc:cc_library.bzl', 'cc_library')" "cc_library(name = '$2', linkopts = ['${3:-}'], ${4:-})"
+  echo "bazel_dep(name = 'rules_cc')" >>"system/$1/MODULE.bazel"
+}
+
+# Bazel has no built-in rules for C++, and rules_cc is only in its registry. These rules have the attributes that the recipe uses.
+# As with the real ones, the compiler runs in a sandbox with the declared inputs, and implementation_deps are hidden from dependents.
+bazel_rules_for_cpp() {
+  bazel_module rules_cc
+  mkdir -p system/rules_cc/cc
+  touch system/rules_cc/cc/BUILD
+  cat >system/rules_cc/cc/cc_library.bzl <<'END'
+Library = provider(fields = ["headers", "flags", "objects", "linkopts"])
+
+def _merge(field, own, targets):
+    return depset(own, transitive = [getattr(target[Library], field) for target in targets])
+
+def _run_compiler(ctx, name, inputs, arguments):
+    output = ctx.actions.declare_file(name)
+    ctx.actions.run(executable = "g++", arguments = arguments + ["-o", output.path], inputs = inputs, outputs = [output],
+                    use_default_shell_env = True)
+    return output
+
+def _build(ctx):
+    roots = [ctx.label.workspace_root or ".", ctx.bin_dir.path + "/" + ctx.label.workspace_root]
+    sources = [file for file in ctx.files.srcs if file.extension in ("cc", "cpp")]
+    headers = ctx.files.hdrs + ctx.files.textual_hdrs + [file for file in ctx.files.srcs if file not in sources]
+    flags = ["-iquote" + root for root in roots] + ["-I%s/%s" % (root, path) for root in roots for path in ctx.attr.includes]
+    flags += ["-D" + name for name in ctx.attr.defines]
+    public, used = ctx.attr.deps, ctx.attr.deps + ctx.attr.implementation_deps
+    arguments = ["-std=c++20"] + _merge("flags", flags, used).to_list() + ctx.attr.copts + ["-c"]
+    inputs = _merge("headers", headers + sources, used)
+    objects = [_run_compiler(ctx, "%s/%s.o" % (ctx.label.name, source.basename), inputs, arguments + [source.path]) for source in sources]
+    return Library(headers = _merge("headers", headers, public), flags = _merge("flags", flags, public),
+                   objects = _merge("objects", objects, used), linkopts = _merge("linkopts", ctx.attr.linkopts, used))
+
+def _link(ctx):
+    built = _build(ctx)
+    arguments = [file.path for file in built.objects.to_list()] + " ".join(built.linkopts.to_list()).split(" ")
+    return DefaultInfo(files = depset([_run_compiler(ctx, "bin/" + ctx.label.name, built.objects, [word for word in arguments if word])]))
+
+_FILES = {name: attr.label_list(allow_files = True) for name in ["srcs", "hdrs", "textual_hdrs", "deps", "implementation_deps"]}
+_OPTIONS = {name: attr.string_list() for name in ["copts", "defines", "includes", "linkopts"]} | {"linkstatic": attr.bool()}
+cc_library = rule(_build, attrs = _FILES | _OPTIONS)
+cc_binary = rule(_link, attrs = _FILES | _OPTIONS)
+END
+}
 
 through_bazel() {
-  export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm CC=${CC:-$(command -v gcc)}
+  export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm
   cat >.bazelrc <<END
 startup --batch --output_base=$PWD/../bazel-output --host_jvm_args=-XX:TieredStopAtLevel=1
-common --noenable_workspace --experimental_repository_disable_download --lockfile_mode=off
-build --jobs=$jobs --cxxopt=-std=c++20
+common --registry=file://$PWD/system --repository_disable_download --lockfile_mode=off
+build --jobs=$jobs --action_env=PATH
 END
   bazel_library asio asio_no_openssl
   bazel_library boost.beast boost.beast
@@ -132,14 +178,10 @@ END
   echo "exports_files(['protoc'])" >>system/protobuf/BUILD
   bazel_library spdlog spdlog "-lspdlog -lfmt" "defines = ['SPDLOG_COMPILED_LIB', 'SPDLOG_FMT_EXTERNAL']"
   bazel_library xxhash xxhash
+  bazel_rules_for_cpp
 
-  # Bazel itself depends on these. It has the rules for C++ built in, and carries a copy of `platforms`.
-  for name in apple_support buildozer rules_cc rules_java rules_license rules_proto rules_python zlib; do bazel_module $name; done
-  mkdir -p system/rules_cc/cc
-  touch system/rules_cc/cc/BUILD
-  for rule in cc_binary cc_library cc_toolchain cc_toolchain_suite; do
-    printf 'def %s(**given):\n    native.%s(**given)\n' $rule $rule
-  done | tee system/rules_cc/cc/cc_library.bzl >system/rules_cc/cc/defs.bzl
+  # Bazel itself depends on these. It carries a copy of `platforms`.
+  for name in apple_support buildozer rules_{java,license,python,shell} zlib; do bazel_module $name; done
   python3 -c 'import sys, zipfile
 bazel = zipfile.ZipFile(sys.argv[1])
 bazel.extractall("system", [name for name in bazel.namelist() if name.startswith("platforms/")])' "$tools/bin/bazel-real"
@@ -149,11 +191,13 @@ bazel.extractall("system", [name for name in bazel.namelist() if name.startswith
   cat >MODULE.bazel <<END
 bazel_dep(name = "lifering")
 local_path_override(module_name = "lifering", path = "lifering")
+bazel_dep(name = "rules_cc")
 END
-  echo "cc_binary(name = 'service', srcs = ['all_components.cpp'],
+  echo "load('@rules_cc//cc:cc_library.bzl', 'cc_binary')
+cc_binary(name = 'service', srcs = ['all_components.cpp'],
     deps = ['@lifering//:' + component for component in 'balancer grpc testing ${components[*]}'.split(' ')])" >BUILD.bazel
   "$tools/bin/bazel" build //:service
-  ln -sfn bazel-bin build
+  ln -sfn bazel-bin/bin build
 }
 
 if [[ ! -x $tools/bin/$tool ]]; then
