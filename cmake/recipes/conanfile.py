@@ -58,7 +58,7 @@ class Lifering(ConanFile):
             self.requires("libpq/[*]")
 
         # Only the headers of these are used, and only inside, so a program may have other versions.
-        self.requires("asio/[>=1.18 <1.37]", visible=False)
+        self.requires("asio/[>=1.18 <1.41]", visible=False)
         if self.options.http:
             self.requires("boost/[>=1.74 <2]", visible=False, options={"header_only": True})
         if self.options.compat:
