@@ -54,6 +54,14 @@ groups:
         annotations:
           summary: "{{ $value }} member(s) of {{ $labels.job }} are below their quorum, and are not serving. Run 'lifering status'."
 
+      # A rollout's surge normally ends before this fires. A quorum of 1 only lets a member start alone.
+      - alert: LiferingQuorumTooLow
+        expr: max by (job) (lifering_ring_nodes) >= 2 * min by (job) (lifering_quorum > 1)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The quorum of {{ $labels.job }} is no majority of its {{ $value }} members, so both sides of a partition could serve. Run 'lifering status'."
+
       - alert: LiferingNoKeyHasAnOwner
         expr: max by (job) (lifering_ring_nodes) == 0 unless max by (job) (lifering_below_quorum) == 1
         for: 2m

@@ -104,6 +104,20 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingBelowQuorum", severity="critical"}', value: 1}]
 
+  - name: one cluster outgrows its quorum, another has a surge, and a third has no quorum
+    interval: 1m
+    input_series:
+      - {series: 'lifering_quorum{job="grown", instance="a"}', values: 2+0x20}
+      - {series: 'lifering_ring_nodes{job="grown", instance="a"}', values: 3 5+0x19}
+      - {series: 'lifering_quorum{job="surge", instance="a"}', values: 2+0x20}
+      - {series: 'lifering_ring_nodes{job="surge", instance="a"}', values: 3 4+0x7 3+0x11}
+      - {series: 'lifering_quorum{job="none", instance="a"}', values: 0+0x20}
+      - {series: 'lifering_ring_nodes{job="none", instance="a"}', values: 5+0x20}
+    promql_expr_test:
+      - expr: group by (alertname, job) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="LiferingQuorumTooLow", job="grown"}', value: 1}]
+
   - name: all members are drained
     interval: 1m
     input_series:

@@ -10,20 +10,24 @@
 #include "environment.hpp"
 #include "local_server.hpp"
 
+// The object moves to processes with other settings and clocks, so it holds a time of day, and not
+// the number of a window.
 struct usage {
-  std::int64_t window = 0;  // Counted on the wall clock, since the object moves between hosts.
+  std::chrono::seconds since{};  // The start of its window, counted from 1970.
   unsigned requests = 0;
 };
 
 std::string save(const usage& used) {
-  return std::to_string(used.window) + ' ' + std::to_string(used.requests);
+  return "since " + std::to_string(used.since.count()) + ' ' + std::to_string(used.requests);
 }
 
 usage restore(std::string_view bytes) {
-  usage used;
-  if (std::istringstream text{std::string(bytes)}; !(text >> used.window >> used.requests))
-    throw std::invalid_argument("not a saved usage");
-  return used;
+  std::istringstream text{std::string(bytes)};
+  std::string word;
+  std::int64_t since = 0;
+  unsigned requests = 0;
+  if (!(text >> word >> since >> requests)) throw std::invalid_argument("not a saved usage");
+  return {std::chrono::seconds(since), requests};
 }
 
 int main() try {
@@ -46,8 +50,11 @@ int main() try {
       return response.set_content(held.message() + '\n', "text/plain");
     }
 
-    const std::int64_t current = std::chrono::system_clock::now().time_since_epoch() / window;
-    if (!held->has_value() || (*held)->window < current) held->emplace(usage{current});
+    const auto now = std::chrono::system_clock::now().time_since_epoch();
+    const std::chrono::seconds since = now / window * window;
+    // A window that lies far ahead comes from a host with a wrong clock.
+    if (!held->has_value() || (*held)->since < since || (*held)->since > now + window / 2.0)
+      held->emplace(usage{since});
     usage& used = **held;
     const bool is_allowed = used.requests < limit;
     if (is_allowed) ++used.requests;

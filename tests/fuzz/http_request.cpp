@@ -1,13 +1,16 @@
 // Any bytes from a client of the HTTP router. What the router emits must parse as exactly the
 // requests that it has accepted, however the input is split, and whether or not a peer is between.
+// The hop to that peer is encrypted, and damage to it must only cut the requests short.
 //
 // The check has its own parser, which knows only one spelling of everything. If that accepts the
 // output, no server has a reason to read it differently.
 #include <algorithm>
 #include <charconv>
+#include <utility>
 #include <vector>
 
 #include "fuzz/fuzz_target.hpp"
+#include "http/wire/hop_channel.hpp"
 #include "http/wire/request.hpp"
 
 namespace lifering::fuzz {
@@ -28,7 +31,8 @@ struct routed {
 
 /// Feeds the input in pieces, as a connection would.
 routed route(std::string_view input, std::size_t piece, std::size_t max_buffered,
-             std::string_view secret) {
+             std::string_view recipient) {
+  const std::string secret(recipient);
   routed result;
   for (std::size_t arrived = 0;;) {
     incoming_request request({secret, "10.0.0.1", "host", max_buffered});
@@ -140,6 +144,44 @@ void check_output(const routed& output, const std::vector<http_request>& accepte
   LIFERING_CHECK(output.aborted.empty() || !strict_parser(output.aborted).next());
 }
 
+std::shared_ptr<const keyring> shared_key() {
+  static const auto keys = [] {
+    auto made = std::make_shared<keyring>();
+    made->add(std::string(64, 'a'));
+    return made;
+  }();
+  return keys;
+}
+
+/// What the owner's router reads of `text`, if `forged` is inserted into the hop at `at`.
+std::string pass_hop(std::string_view text, std::size_t piece, std::string_view forged = {},
+                     std::size_t at = 0) {
+  hop_channel sender(shared_key(), true), owner(shared_key(), false);
+  for (std::size_t sent = 0; sent < text.size(); sent += text.size() / 3 + 1)
+    sender.send(text.substr(sent, text.size() / 3 + 1));
+  std::string received, unexpected;
+  const std::string greeting = sender.take_output();
+  LIFERING_CHECK(hop_channel::is_greeting(greeting));
+  owner.receive(greeting, received);
+  sender.receive(owner.take_output(), unexpected);
+  std::string hop = sender.take_output();
+  hop.insert(at % hop.size(), forged);
+  for (std::size_t arrived = 0; arrived < hop.size(); arrived += piece)
+    owner.receive(std::string_view(hop).substr(arrived, piece), received);
+  LIFERING_CHECK(unexpected.empty() && text.starts_with(received));
+  return received;
+}
+
+/// No input is a request on a channel, and none is both a greeting and a request.
+void check_stranger(std::string_view bytes, const routed& as_client) {
+  hop_channel owner(shared_key(), false);
+  std::string received;
+  owner.receive(bytes, received);
+  LIFERING_CHECK(received.empty() && !owner.is_open());
+  if (bytes.size() >= hop_channel::recognized_size && hop_channel::is_greeting(bytes))
+    LIFERING_CHECK(as_client.accepted.empty());
+}
+
 }  // namespace
 
 /// The first two bytes choose the size of the pieces, and how much of a body is buffered.
@@ -150,7 +192,14 @@ void run(bytes_view input) {
   check_output(whole, whole.accepted);
   const routed split = route(bytes, input[0] + 1U, input[1], unguessable);
   check_output(split, whole.accepted);
-  check_output(route(split.to_peer, 4096, input[1] / 2U, owners_secret), whole.accepted);
+  const auto at_owner = [&](const std::string& hop) {
+    return route(hop, 4096, input[1] / 2U, owners_secret);
+  };
+  check_output(at_owner(pass_hop(split.to_peer, input[0] + 1U)), whole.accepted);
+  const routed damaged = at_owner(pass_hop(split.to_peer, 4096, bytes, std::size_t{input[0]} * input[1]));
+  LIFERING_CHECK(damaged.accepted.size() <= whole.accepted.size());
+  check_output(damaged, {whole.accepted.begin(), whole.accepted.begin() + std::ssize(damaged.accepted)});
+  check_stranger(bytes, whole);
 }
 
 }  // namespace lifering::fuzz

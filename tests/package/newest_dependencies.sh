@@ -10,6 +10,10 @@ cd "$1"
 
 bash "$here/check_syntax.sh" "$PWD/syntax" lifering lifering-client lifering-testing wire_allocation_test
 syntax/tests/core/wire/wire_allocation_test
+for example in replicated_store/replicated_store.cpp user_cache.cpp; do  # They use cpp-httplib, whose API changes often.
+  "$CXX" -std=c++23 -fsyntax-only -isystem tools/include -I "$here/../../include" -I "$here/../../examples/services" \
+    "$here/../../examples/services/$example"
+done
 rm -rf prefix
 cmake --install syntax --component library --prefix "$PWD/prefix" >/dev/null
 # Of the other components, only the syntax was checked.

@@ -105,12 +105,62 @@ class Input(unittest.TestCase):
             ([], dict(CLUSTER="$(NAMESPACE)-shop"), ["$(NAMESPACE)-shop", "LIFERING_CLUSTER", "unexpanded variable"]),
             ([], dict(NAME='"web-2"'), ["LIFERING_NAME", "quotes"]),
             ([], dict(PIN='["a", "b"]'), ["LIFERING_PIN", "commas"]),
+            *(([], {name: value}, [value, "LIFERING_" + name, "brackets"]) for name, value in (
+                ("PIN", "[acme]"), ("PIN", "[]"), ("PIN", "('a',)"), ("SEEDS", "[10.0.0.1:7946]"), ("SEEDS", "[[::1]:1 [::2]:1]"),
+                ("ALLOW", "[fd00::/8]"), ("NAMED_SERVICE", "[a=h:1]"), ("KEY_FILE", "[/k]"), ("ZONE", "[a]"))),
+            (["--pin", "[a b]"], {}, ["[a b]", "brackets"]),
+            ([], dict(config='pin = "[acme]"'), ["[acme]", "brackets"]),
+            ([], dict(config="a." * 100_000 + "a = 1"), ["too many dots", "line 1"]),
+            ([], dict(config="\nallow = " + '["]",' * 50_000), ["brackets", "line 2"]),
+            ([], dict(config="zone = {" + "a = 1," * 1000), ["brace", "line 1"]),
+            ([], dict(config="allow = [" + '"::1", ' * 100 + "]\nzone = 1"), ["zone in config, line 2"]),
         ):
             with self.subTest(parts[0]):
                 ended = self.run_agent(*words, **options)
                 self.assertEqual((ended.returncode, ended.stderr.count("\n")), (2, 1), ended.stderr)
                 for part in parts:
                     self.assertIn(part, ended.stderr)
+
+    def test_brackets_in_an_ipv6_address_and_in_text_are_no_list(self):
+        config = 'pin = ["[a]", "a.b.c"]\nmetadata = \'\'\'[[{ # "\'\'\'\' # ' + "[{." * 50
+        entry = self.own_entry(config=config, NAMED_SERVICE="a=[::1]:2", SERVICE="[::1]:1", PIN="[eu]acme,{tag}")
+        self.assertEqual(entry[1:3], ['[[{ # "\'', {"a": "[::1]:2"}])
+
+    def test_a_list_costs_the_same_on_one_line_as_on_many(self):
+        def cpu_time(separator):
+            before = sum(os.times()[2:4])
+            self.own_entry(config="allow = [" + separator.join(f'"127.1.{n >> 8}.{n & 255}"' for n in range(5000)) + "]")
+            return sum(os.times()[2:4]) - before
+
+        self.assertLess(cpu_time(","), 5 * cpu_time(",\n") + 0.5)
+
+    def test_no_error_shows_a_token_from_the_settings_file(self):
+        token = "s3cret-t0ken-0123"
+        for line in "control-token = {}", "READ_TOKEN: {}", "control-token-file = {}", 'control-token-file = "{}"', "tokn = {}", "{}":
+            ended = self.run_agent(config=line.format(token))
+            self.assertIn("line 1", ended.stderr + ended.stdout)
+            self.assertNotIn(token, ended.stderr + ended.stdout)
+
+    def test_sighup_says_which_changed_settings_require_a_restart(self):
+        agent, log = self.start_agent("--config", self.write("config", 'zone = "a"\nweight = 2\nmetadata = "m"'), WEIGHT="1")
+        eventually(lambda: "listening on" in log(), log)
+        for text, line in (('metadata = "m" # Note\nZONE = "a"\nweight = 2', "The settings in config have not changed."),
+                           ('weight = 2\nmetadata = "m"\nseeds = ["x"]', "Changed settings in config require a restart: seeds, zone."),
+                           ('zone = "a"\nweight = 3\nmetadata = "m"', "the environment sets them: weight."),
+                           ("zone =", "a restart would fail: invalid TOML in config")):
+            self.write("config", text)
+            agent.send_signal(signal.SIGHUP)
+            eventually(lambda: line in log(), log)
+        self.assertIn("Reloaded nothing", log())
+
+    def test_a_nodes_file_costs_linear_time(self):
+        def cpu_time(count):
+            before = sum(os.times()[2:4])
+            ended = self.run_program(CLI, "ring", "owner", "--nodes-file", self.write("nodes", "".join(map("n{}\n".format, range(count)))), "k")
+            self.assertEqual(ended.returncode, 0, ended.stderr)
+            return sum(os.times()[2:4]) - before
+
+        self.assertLess(cpu_time(300_000), 25 * cpu_time(30_000) + 0.5)
 
     def test_a_blank_variable_leaves_the_key_file_of_the_settings_in_effect(self):
         config = f'key-file = "{self.write("my key, 1", "ab" * 32)}"'

@@ -12,6 +12,7 @@ import random
 import re
 import secrets
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -26,16 +27,17 @@ SIX = ["a-0", "a-1", "b-0", "b-1", "c-0", "c-1"]
 
 
 class Store:
-    def __init__(self, roster, program="replicated_store"):
+    def __init__(self, roster, program="replicated_store", ips=None, **variables):
         self.program, self.roster, self.next_roster, self.processes, self.ready = program, roster, [], {}, []
-        self.ips = {f"{zone}-{n}": f"127.0.{ord(zone)}.{n + 1}" for zone in "abc" for n in range(3)}
+        self.variables = variables
+        self.ips = ips or {f"{zone}-{n}": f"127.0.{ord(zone)}.{n + 1}" for zone in "abc" for n in range(3)}
         self.acknowledged, self.missed, self.key = {}, [], secrets.token_hex(32)
         self.start(*roster)
 
-    def call(self, name, port, method, path, body=None):
+    def call(self, name, port, method, path, body=None, headers={}):
         with contextlib.closing(http.client.HTTPConnection(self.ips[name], port, timeout=20)) as connection:
             try:
-                connection.request(method, path, body)
+                connection.request(method, path, body, headers)
                 response = connection.getresponse()
                 return response.status, response.read().decode()
             except (OSError, http.client.HTTPException):
@@ -52,7 +54,7 @@ class Store:
             return start(cleanup, [PROGRAMS / self.program], stderr=log, env={
                 "LIFERING_NAME": name, "LIFERING_CLUSTER": "store", "INSTANCE_IP": self.ips[name], "DATA": f"/run/{name}.db",
                 "LIFERING_SEEDS": "127.0.97.1,127.0.98.1,127.0.99.1", "LIFERING_KEY_FILE": key_file,
-                "ROSTER": " ".join(self.roster), "NEXT_ROSTER": ",".join(self.next_roster), **variables})
+                "ROSTER": " ".join(self.roster), "NEXT_ROSTER": ",".join(self.next_roster), **self.variables, **variables})
 
     def start(self, *names):
         self.processes.update({name: self.spawn(name) for name in names})
@@ -222,6 +224,15 @@ def values():
 
     assert put("-d", "x" * 60000) == b"204"
     assert put("-F", "field=y") == put("-HTransfer-Encoding: chunked", "-d", "y" * 70000) == b"400"
+    assert store.call("b-0", 8080, "GET", "/kv/k", headers={"Range": "bytes=1-3"}) == (206, "xxx")
+
+    recorded = b"PUT /kv/k HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nz"
+    for head in b"PUT /kv/other HTTP/1.1\r\nContent-Type: multipart/form-data; boundary=b", b"GET /kv/k HTTP/1.1":
+        with socket.create_connection((store.ips["a-0"], 8080), PATIENCE) as client, contextlib.suppress(ConnectionError):
+            client.sendall(head + b"\r\nHost: h\r\nContent-Length: %d\r\n\r\n" % len(recorded))
+            time.sleep(0.5)
+            client.sendall(recorded)
+            client.makefile("rb").read()
     assert store.call("b-0", 8080, "GET", "/kv/k") == (200, "x" * 60000)
 
 
@@ -238,6 +249,53 @@ def absent_member():
         assert status == 75 and "b-1" in text, text
     store.start("b-1")
     eventually(lambda: store.lifering("status")[0] == 0)
+
+
+def missing_newcomer():
+    """The rollout of a new roster stops at its first member until all new members run."""
+    store = Store(SIX)
+    store.next_roster = [*SIX, "a-2", "c-2"]
+    store.start("a-2")
+    store.stop("b-0")
+    store.processes["b-0"] = store.spawn("b-0")
+    eventually(lambda: "all new members must be ready first" in store.log("b-0"), lambda: store.log("b-0"))
+    assert store.call("b-0", 7947, "GET", "/ready")[0] == 503
+    store.serves()
+    store.start("c-2")
+    eventually(lambda: store.call("b-0", 7947, "GET", "/ready")[0] == 200)
+
+
+def cut_off_zone():
+    """Zone a is the largest, so no quorum of members could tell that it is the one that is cut off."""
+    store = Store(["a-0", "a-1", "a-2", "b-0", "c-0"])
+
+    def ready():
+        return [name for name in store.roster if store.call(name, 7947, "GET", "/ready")[0] == 200]
+
+    for action, expected in ("add", ["b-0", "c-0"]), ("del", store.roster):
+        for inside, outside in itertools.product(["127.0.97.0/24"], ["127.0.98.0/24", "127.0.99.0/24"]):
+            for source, target in (inside, outside), (outside, inside):
+                namespaces.run(f"ip rule {action} priority 1 from {source} to {target} blackhole")
+        if action == "add":  # The rule for local addresses would come first.
+            namespaces.run("ip -batch -", "rule add priority 2 lookup local\nrule del priority 0\n")
+        eventually(lambda: ready() == expected, ready)
+        store.ready = expected
+        store.serves()
+
+
+def off_loopback():
+    """At IPv6 addresses with letters, the replica port requires the token, and a member must be in its roster's zone."""
+    ips, token = {f"{zone}-0": f"fd00::{zone}" for zone in "abc"}, secrets.token_hex(16)
+    for ip in ips.values():
+        namespaces.run(f"ip address add {ip}/128 dev lo nodad")
+    store = Store(list(ips), ips=ips, LIFERING_SEEDS="[fd00::a]", LIFERING_CONTROL_TOKEN=token)
+    store.serves()
+    for given, status in ("", 401), (token[:-1], 401), (token, 200):
+        assert store.call("a-0", 8081, "GET", "/a-0/records", headers={"Authorization": f"Bearer {given}"})[0] == status
+    assert store.call("a-0", 8081, "POST", "/sync", "")[0] == 401
+    store.stop("c-0")
+    for reason, variables in ("requires a token", {"LIFERING_CONTROL_TOKEN": ""}), ("in the zone c", {"LIFERING_ZONE": "b"}):
+        assert store.spawn("c-0", **variables).wait(PATIENCE) == 2 and reason in store.log("c-0"), store.log("c-0")
 
 
 namespaces.isolate(needs_root=False)

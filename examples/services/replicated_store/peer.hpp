@@ -4,6 +4,7 @@
 
 #include <httplib.h>
 
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <deque>
@@ -20,8 +21,11 @@ class peer {
   static constexpr std::chrono::seconds timeout{2};
   using callback = std::function<void(lifering::result<std::string>)>;
 
-  peer(const lifering::cluster& cluster, std::string name)
-      : cluster_(cluster), name_(std::move(name)) {}
+  peer(const lifering::cluster& cluster, std::string name, std::string token)
+      : cluster_(cluster), name_(std::move(name)), token_(std::move(token)) {}
+
+  // Whether the member has accepted the latest request that has ended.
+  bool is_responding() const { return is_responding_; }
 
   // Calls `done` with the response's body or with an error, within a few times `timeout`. The
   // request must be safe to repeat.
@@ -50,7 +54,9 @@ class peer {
       const request next = std::move(queue_.front());
       queue_.pop_front();
       lock.unlock();
-      next.done(send(next));
+      lifering::result<std::string> response = send(next);
+      is_responding_ = static_cast<bool>(response);
+      next.done(std::move(response));
       lock.lock();
     }
   }
@@ -71,10 +77,13 @@ class peer {
 
   void connect(const std::string& address) {
     address_ = address;
-    client_.emplace(address);
+    const std::size_t colon = address.rfind(':');
+    const std::size_t brackets = address.starts_with('[') ? 1 : 0;
+    client_.emplace(address.substr(brackets, colon - 2 * brackets),
+                    std::atoi(address.c_str() + colon + 1));
+    client_->set_default_headers({{"Authorization", "Bearer " + token_}});
     client_->set_keep_alive(true);
     client_->set_tcp_nodelay(true);
-    client_->set_url_encode(false);
     client_->set_connection_timeout(timeout);
     client_->set_read_timeout(timeout);
     client_->set_write_timeout(timeout);
@@ -86,6 +95,8 @@ class peer {
 
   const lifering::cluster& cluster_;
   const std::string name_;
+  const std::string token_;
+  std::atomic<bool> is_responding_ = false;
   std::optional<std::string> address_;
   std::optional<httplib::Client> client_;
   std::mutex mutex_;

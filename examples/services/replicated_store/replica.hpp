@@ -56,8 +56,8 @@ class replica {
   // Does nothing if the key has a later record.
   void store(const std::string& key, const std::string& record) {
     data_.run(
-        "INSERT INTO records VALUES (?1, ?2) ON CONFLICT DO UPDATE SET record = ?2 WHERE record < "
-        "?2",
+        "INSERT INTO records VALUES (?1, ?2) "
+        "ON CONFLICT (key) DO UPDATE SET record = ?2 WHERE record < ?2",
         {key, record});
   }
 

@@ -5,7 +5,7 @@
 //     LIFERING_NAME=a-0 INSTANCE_IP=127.0.0.1 DATA=a-0.db replicated_store
 //     curl -X PUT -d red 127.0.0.1:8080/kv/apple && curl 127.0.0.1:8080/kv/apple
 //
-// Port 8081 is for members and operators. It has no authentication, so keep it private.
+// Port 8081 is for members and operators. Off loopback, it requires the control token.
 #include <httplib.h>
 
 #include <iostream>
@@ -15,6 +15,7 @@
 #include "copier.hpp"
 #include "environment.hpp"
 #include "quorum.hpp"
+#include "readiness.hpp"
 
 using request = const httplib::Request&;
 using response = httplib::Response&;
@@ -24,7 +25,7 @@ constexpr std::size_t max_value_size = std::size_t{64} << 10;
 // Serves until the result is destroyed. A handler's exception becomes status 503.
 std::jthread serve(httplib::Server& server, int port, std::size_t connections) {
   server.new_task_queue = [connections] { return new httplib::ThreadPool(connections); };
-  server.set_keep_alive_max_count(100'000).set_keep_alive_timeout(2).set_tcp_nodelay(true);
+  server.set_keep_alive_timeout(2).set_tcp_nodelay(true);
   server.set_exception_handler([](request, response out, const std::exception_ptr& thrown) {
     out.status = 503;
     try {
@@ -47,15 +48,17 @@ std::jthread serve(httplib::Server& server, int port, std::size_t connections) {
 void add_client_routes(httplib::Server& server, quorum& replicas) {
   const std::string path = R"(/kv/([\w.:-]{1,200}))";
   server.set_payload_max_length(max_value_size);
+  // Older versions of cpp-httplib would parse the rest of a rejected request as another request.
+  server.set_keep_alive_max_count(1);
   // Reading the body here keeps cpp-httplib from parsing it as a form.
   server.Put(path, [&](request in, response out, const httplib::ContentReader& read) {
     std::string value;
     const auto append = [&](const char* bytes, std::size_t size) {
-      return value.append(bytes, size).size() <= max_value_size;
+      if (value.size() <= max_value_size) value.append(bytes, size);
+      return true;
     };
-    if (in.is_multipart_form_data() || !read(append)) {
+    if (in.is_multipart_form_data() || !read(append) || value.size() > max_value_size) {
       out.status = 400;
-      out.set_header("Connection", "close");
       out.body = "a value is the whole body, with at most 64 KiB\n";
       return;
     }
@@ -64,7 +67,7 @@ void add_client_routes(httplib::Server& server, quorum& replicas) {
   });
   server.Get(path, [&](request in, response out) {
     const std::optional<std::string> value = replicas.read(in.matches[1]);
-    out.status = value ? 200 : 404;
+    if (!value) out.status = 404;  // Otherwise it is 200, or 206 for a `Range`.
     out.body = value.value_or("");
   });
   const auto reject = [](request, response out) {
@@ -74,8 +77,32 @@ void add_client_routes(httplib::Server& server, quorum& replicas) {
   server.Put("/kv/.*", reject).Get("/kv/.*", reject);
 }
 
+// Takes the same time wherever the texts differ.
+bool is_equal(const std::string& given, const std::string& secret) {
+  int difference = given.size() != secret.size() ? 1 : 0;
+  for (std::size_t i = 0; i < std::min(given.size(), secret.size()); ++i)
+    difference |= given[i] ^ secret[i];
+  return difference == 0;
+}
+
+void require_token(httplib::Server& server, const std::string& token) {
+  if (token.empty()) {
+    throw std::invalid_argument(
+        "off loopback, port 8081 requires a token; give all members the same "
+        "LIFERING_CONTROL_TOKEN");
+  }
+  server.set_pre_routing_handler([expected = "Bearer " + token](request in, response out) {
+    if (is_equal(in.get_header_value("Authorization"), expected))
+      return httplib::Server::HandlerResponse::Unhandled;
+    out.status = 401;
+    out.body = "it requires its control token as a bearer token";
+    return httplib::Server::HandlerResponse::Handled;
+  });
+}
+
 void add_member_routes(httplib::Server& server, const std::string& name, replica& disk,
                        copier& copies) {
+  server.set_keep_alive_max_count(100'000);
   server.Post('/' + name + "/vote", [&](request in, response out) {
     out.body = disk.vote(in.get_param_value("key"), in.body, in.get_param_value("ids"));
   });
@@ -103,7 +130,12 @@ int main() try {
   lifering::options options = default_addresses();
   options.service = options.service.substr(0, options.service.rfind(':')) + ":8081";
   options.metadata = own.ids();
-  lifering::cluster cluster(lifering::options_from_environment(options));
+  options = lifering::options_from_environment(options);
+  if (!options.zone.empty() && options.zone != zone_of(options.name)) {
+    throw std::invalid_argument("LIFERING_ZONE is " + options.zone + ", but the roster has " +
+                                options.name + " in the zone " + zone_of(options.name));
+  }
+  lifering::cluster cluster(options);
   if (!own.names().contains(cluster.name()))
     throw std::invalid_argument(cluster.name() + " is neither in ROSTER nor in NEXT_ROSTER");
   lifering::monitor(cluster).expect(own.names());  // `lifering rolling` waits for all of them.
@@ -111,22 +143,30 @@ int main() try {
   replica disk(cluster.name(), own, variable("DATA"));
   peer_map peers;
   for (const std::string& name : own.names())
-    peers.try_emplace(name, cluster, name);
+    peers.try_emplace(name, cluster, name, options.control_token);
   quorum replicas(own, peers);
   copier copies(cluster, own, disk, peers);
+  readiness ready(cluster, own, peers);
 
   // Two servers, so that clients can't occupy the threads that their own requests wait for.
   httplib::Server for_members, for_clients;
+  if (const std::string ip = variable("INSTANCE_IP"); !ip.starts_with("127.") && ip != "::1")
+    require_token(for_members, options.control_token);
   add_member_routes(for_members, cluster.name(), disk, copies);
   add_client_routes(for_clients, replicas);
   const std::jthread members_thread = serve(for_members, 8081, 2 * peers.size() + 8);
   const std::jthread clients_thread = serve(for_clients, 8080, 64);
 
-  // The member becomes ready once it has caught up. Until then, lifering logs the exception.
-  bool has_caught_up = false;
+  // The member becomes ready once this has passed. Until then, lifering logs the exception.
+  bool has_started = false;
   return cluster.run({.is_healthy = [&] {
-    if (!has_caught_up) copies.catch_up();
-    return has_caught_up = true;
+    if (has_started) {
+      ready.drain_while_cut_off();
+    } else {
+      copies.catch_up();
+      ready.require_voters();
+    }
+    return has_started = true;
   }});
 } catch (const std::exception& error) {
   std::cerr << "replicated_store: " << error.what() << '\n';

@@ -22,7 +22,7 @@ inline lifering::ring_snapshot parse_roster(std::string names) {
   std::set<std::string> zones;
   std::istringstream words(names);
   for (std::string name; words >> name; zones.insert(zone_of(name))) {
-    if (zone_of(name) == name)
+    if (zone_of(name) == name || name.find_first_of("[]()'\"") != name.npos)
       throw std::invalid_argument(name + " is not of the form ZONE-NUMBER");
     nodes.push_back({.name = name, .zone = zone_of(name)});
   }

@@ -3,13 +3,12 @@
 //     options.keyring = std::make_shared<lifering::keyring>();
 //     options.keyring->add_file("/etc/shop/lifering.keys").or_throw();
 //
-// Gossip, messages and the cache's traffic are then encrypted and authenticated, and replays are
-// rejected. Gossip and messages use XChaCha20-Poly1305, and the cache uses ChaCha20-Poly1305. All
-// members share the key, so anyone who has it can impersonate any member.
+// Gossip, messages, handoffs, the cache's traffic and the HTTP router's hops are then encrypted and
+// authenticated, and replays are rejected. The cipher is ChaCha20-Poly1305, with extended nonces
+// for gossip and messages. All members share the key, so anyone who has it can pose as any member.
 //
-// **These keys don't protect your application's requests.** The HTTP router forwards them
-// unencrypted, so use a private network or a service mesh. The gRPC router encrypts them only if
-// you pass it TLS credentials. The cluster id and `options::control` stay unencrypted too.
+// The gRPC router encrypts its calls only if you pass it TLS credentials. The cluster id and
+// `options::control` stay unencrypted.
 #pragma once
 
 #include <cstddef>

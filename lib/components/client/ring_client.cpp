@@ -15,7 +15,6 @@
 #include <map>
 #include <thread>
 #include <utility>
-#include <variant>
 
 #include "base/option_checks.hpp"
 #include "base/percent_encoding.hpp"
@@ -53,15 +52,20 @@ constexpr int retry_timeout_divisor = 4;
 /// 8 MiB leave room for the list of members.
 constexpr std::size_t max_response_bytes = 16 << 20;
 
-/// A TCP address, or the path of a Unix socket.
-using http_server = std::variant<endpoint, std::string>;
+struct http_server {
+  std::string name;  ///< `IP:PORT`, or the path of a Unix socket.
+  http_client::destination to;
+
+  friend bool operator==(const http_server&, const http_server&) = default;
+};
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::max_path;
   // We parse the address like that of a seed (a member to join through). But it must include a port
   // or name an SRV record, because a member's HTTP control endpoint has no default port.
-  const auto seed = net::seed::parse(address);
-  return seed && (seed->is_service || seed->has_port);
+  const http_client::control_url url(address);
+  const auto seed = net::seed::parse(url.address);
+  return seed && (seed->is_service ? url.address == address : seed->has_port);
 }
 
 /// The beginning of what a server has sent, for an error message. A server may repeat our request,
@@ -282,9 +286,17 @@ follower::poll_result follower::watch_minority(const poll_result& used) {
 }
 
 std::vector<http_server> follower::resolve(const std::string& address) {
-  if (base::is_socket_path(address)) return {address};
-  const auto seed = *net::seed::parse(address);
-  if (seed.address) return {*seed.address};
+  if (base::is_socket_path(address)) return {{address, http_client::at_socket(address)}};
+  const http_client::control_url url(address);
+  const auto server_at = [&](const endpoint& found) -> http_server {
+    const std::string name = found.to_string();
+    if (!url.uses_tls) return {name, http_client::at_address(name)};
+    auto to = http_client::at_address(url.address, true, options.ca_file);
+    to.address = base::host_part(name);
+    return {name, to};
+  };
+  const auto seed = *net::seed::parse(url.address);
+  if (seed.address) return {server_at(*seed.address)};
   auto& lookup = lookups_.try_emplace(address, seed, net::lookup_settings{}).first->second;
   lookup.begin();
   // A DNS lookup that exceeds the timeout keeps running, and the next round takes its result.
@@ -295,7 +307,9 @@ std::vector<http_server> follower::resolve(const std::string& address) {
     found = lookup.wait(stop_check_interval);
   if (!found) found = net::lookup_result{.error = errc::timed_out};
   if (found->error) fail(address, failure(errc::unreachable, found->error.message()));
-  return {found->addresses.begin(), found->addresses.end()};
+  std::vector<http_server> servers;
+  std::ranges::transform(found->addresses, std::back_inserter(servers), server_at);
+  return servers;
 }
 
 /// Requests the table. The member responds as soon as its table differs from `last_received_`, or
@@ -314,11 +328,8 @@ follower::poll_result follower::request_table(const http_server& server, millise
       .max_response_bytes = max_response_bytes,
       .closes_connection = true,  // So that a load balancer picks a member for each request.
       .connect_timeout = timeout};
-  const auto* path = std::get_if<std::string>(&server);
-  const auto address = path ? *path : std::get<endpoint>(server).to_string();
-  http_client::transfer transfer(
-      session_, path ? http_client::at_socket(address) : http_client::at_address(address), request,
-      wait + timeout);
+  const std::string& address = server.name;
+  http_client::transfer transfer(session_, server.to, request, wait + timeout);
   while (transfer.is_pending()) {
     if (!session_.advance(timeout, stop_event_.get())) return {};
   }
@@ -403,7 +414,7 @@ std::optional<problem> ring_client_options::validate() const {
       // The part before an @ may be a password, so the error message leaves it out.
       const auto at = address.rfind('@');
       return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
-             " is not a valid control address: expected HOST:PORT, srv:NAME or a Unix socket path";
+             " is not a valid control address: expected HOST:PORT, https://HOST[:PORT], srv:NAME or a Unix socket path";
     });
   }
   check.require(std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }),

@@ -46,7 +46,7 @@ struct health_report {
   /// The members that can't stop without taking another one below its quorum.
   member_names indispensable;
   std::vector<std::string> advice;  ///< Suggestions for the operator. They are not faults.
-  /// The reports of members that have a warning, or empty. They are not faults.
+  /// What needs attention but is no fault, such as the members' own warnings. May be empty.
   std::string warning;
 
   /// The members that have a fault with that cause.

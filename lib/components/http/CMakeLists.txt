@@ -2,7 +2,7 @@
 
 lifering_layer(http
   SOURCES
-    wire/buffers.cpp wire/message.cpp wire/parser.cpp wire/request.cpp
+    wire/buffers.cpp wire/hop_channel.cpp wire/message.cpp wire/parser.cpp wire/request.cpp
     driver/connection.cpp driver/destinations.cpp driver/exchange.cpp driver/front_end.cpp driver/router.cpp
   LINKS lifering lifering::boost lifering::sodium)
 # Boost's private namespace and settings must not reach the other files.
@@ -13,3 +13,6 @@ target_compile_definitions(lifering_http PRIVATE ASIO_HAS_CO_AWAIT ASIO_HAS_STD_
 set_target_properties(lifering_http PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 
 lifering_companion(http LINKS lifering::sodium)
+if(BUILD_SHARED_LIBS)
+  target_sources(lifering-http PRIVATE $<TARGET_OBJECTS:lifering_wire_channel>)
+endif()

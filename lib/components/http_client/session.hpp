@@ -6,6 +6,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <cstdlib>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -13,6 +14,7 @@
 #include <utility>
 
 #include "base/address_text.hpp"
+#include "base/input.hpp"
 #include "base/system/sockets.hpp"
 #include "base/threads/thread.hpp"
 
@@ -20,7 +22,7 @@ namespace lifering::http_client {
 
 struct destination {
   std::string url;  ///< `SCHEME://HOST:PORT`.
-  /// The IP address to connect to. If it is empty and the URL has a name, libcurl resolves that
+  /// The IP address to connect to. Without this or `resolved`, libcurl looks up the URL's
   /// name, and the transfer's destructor waits for the lookup.
   std::string address{};
   std::string socket_path{};  ///< A Unix socket to connect to instead.
@@ -28,11 +30,36 @@ struct destination {
   std::string ca{};
   std::string certificate{};
   std::string key{};
+  /// `HOST:PORT:IP,IP...`: the result of a lookup, among which libcurl chooses. May be empty.
+  std::string resolved{};
+
+  friend bool operator==(const destination&, const destination&) = default;
 };
 
-/// `address` is HOST:PORT or [IPV6]:PORT.
-inline destination at_address(std::string_view address) {
-  return {"http://" + base::percent_encoded(address, [](char c) { return c != '%'; })};
+/// A member's control address, which may lead through a TLS proxy.
+struct control_url {
+  /// Removes the scheme and a final slash, if the text is a URL. Checks nothing.
+  explicit control_url(std::string_view text) : address(text) {
+    const std::string lower = base::lower_case(text);
+    uses_tls = lower.starts_with("https://");
+    if (!uses_tls && !lower.starts_with("http://")) return;
+    address.erase(0, address.find('/') + 2);
+    if (address.ends_with('/')) address.pop_back();
+    const auto parts = base::split_address(address);
+    if (uses_tls && parts && !parts->port) address += ":443";
+  }
+
+  std::string address;
+  bool uses_tls = false;
+};
+
+/// `address` is HOST:PORT or [IPV6]:PORT. With TLS, the authorities are those in the file `ca`, or
+/// else in $SSL_CERT_FILE, or else the system's.
+inline destination at_address(std::string_view address, bool uses_tls = false, std::string ca = {}) {
+  const char* const usual_ca = uses_tls && ca.empty() ? std::getenv("SSL_CERT_FILE") : nullptr;
+  return {.url = (uses_tls ? "https://" : "http://") +
+                 base::percent_encoded(address, [](char c) { return c != '%'; }),
+          .ca = usual_ca != nullptr ? usual_ca : std::move(ca)};
 }
 
 inline destination at_socket(std::string path) {
@@ -67,6 +94,7 @@ struct response {
   std::string error{};  ///< The reason for a failure.
   std::string content_type{};
   std::chrono::seconds retry_after{};
+  bool is_untrusted = false;  ///< The server's certificate could not be verified.
   bool was_sent = false;  ///< If false, the server has seen nothing of the request's body.
 };
 
@@ -127,6 +155,7 @@ class transfer {
     curl_easy_cleanup(handle_);
     curl_slist_free_all(headers_);
     curl_slist_free_all(connect_to_);
+    curl_slist_free_all(resolved_);
   }
 
   bool is_pending() const { return response_.ending == outcome::pending; }
@@ -147,6 +176,10 @@ class transfer {
       const std::string rule = "::" + base::bracketed_if_v6(to.address) + ':';
       connect_to_ = curl_slist_append(nullptr, rule.c_str());
       set(CURLOPT_CONNECT_TO, connect_to_);
+    }
+    if (!to.resolved.empty()) {
+      resolved_ = curl_slist_append(nullptr, to.resolved.c_str());
+      set(CURLOPT_RESOLVE, resolved_);
     }
     if (!to.socket_path.empty()) set(CURLOPT_UNIX_SOCKET_PATH, to.socket_path.c_str());
     if (!to.ca.empty()) {
@@ -207,6 +240,8 @@ class transfer {
 
   void finish(CURLcode code) {
     response_.ending = outcome_of(code);
+    response_.is_untrusted =
+        code == CURLE_PEER_FAILED_VERIFICATION || code == CURLE_SSL_CACERT_BADFILE;
     if (code == CURLE_OK) {
       curl_off_t seconds = 0;
       const char* type = nullptr;
@@ -256,6 +291,7 @@ class transfer {
   CURL* const handle_ = curl_easy_init();
   curl_slist* headers_ = nullptr;
   curl_slist* connect_to_ = nullptr;
+  curl_slist* resolved_ = nullptr;
   std::string unsent_;  ///< The rest of the request's body.
   const std::size_t max_response_bytes_;
   response response_;

@@ -119,6 +119,17 @@ bool has_unexpanded_variable(std::string_view text) noexcept {
   return text.find("}}", text.find("{{")) != none;
 }
 
+bool is_bracketed_list(std::string_view text) noexcept {
+  text = trimmed(text);
+  if (text.empty() || !std::string_view("[({").contains(text.front())) return false;
+  if (begins_with_quote(trimmed(text.substr(1)))) return true;
+  if (text.front() != '[') return false;
+  const std::string_view first = text.substr(1, text.find(']') - 1);
+  const bool is_ipv6 = std::ranges::count(first, ':') >= 2 &&
+                       first.find_first_of(" \t\r\n,/=[") == std::string_view::npos;
+  return !is_ipv6 && text.ends_with(']');
+}
+
 std::vector<std::string_view> fields_of(std::string_view text, std::string_view separators) {
   std::vector<std::string_view> fields;
   for (std::size_t begin = 0; begin <= text.size();) {

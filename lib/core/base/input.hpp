@@ -38,6 +38,10 @@ bool has_unexpanded_variable(std::string_view text) noexcept;
 /// The most seeds, and the most networks of an allow list.
 inline constexpr std::size_t max_list_items = 16384;
 
+/// Whether the text looks like a list that a template has printed, such as [a], [a b] or ('a',). An
+/// IPv6 address in brackets does not.
+bool is_bracketed_list(std::string_view text) noexcept;
+
 /// Splits the text at each of the separators, and trims the fields. Returns at least one.
 std::vector<std::string_view> fields_of(std::string_view text, std::string_view separators);
 

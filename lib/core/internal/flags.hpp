@@ -65,8 +65,8 @@ struct flag_value {
 /// The greatest duration of a flag whose range options::validate() checks.
 inline constexpr std::chrono::milliseconds any_duration{std::numeric_limits<unsigned>::max()};
 
-/// What a flag's values are. Unless noted, they are trimmed, and must have neither quotes around
-/// them nor an unexpanded variable.
+/// What a flag's values are. Unless noted, they are trimmed, and must have neither quotes or
+/// brackets around them, nor an unexpanded variable.
 enum class value_kind {
   name,       ///< A name, an address, a path or a fixed word.
   number,     ///< Like `name`, but needs no quotes in the settings file.
@@ -104,8 +104,10 @@ struct flag {
   bool is_list() const { return kind >= value_kind::names; }
 
   /// Converts the texts from any source into this flag's values. A switch that is off has none.
+  /// `is_parsed_list` means that brackets around a key are a part of it.
   std::vector<flag_value> values_from(const std::vector<std::string>& texts,
-                                      const std::string& source) const {
+                                      const std::string& source,
+                                      bool is_parsed_list = false) const {
     const bool is_exact = kind == value_kind::exact || kind == value_kind::keys;
     const std::string if_empty = source + " is empty; specify a value, or omit the option";
     if (texts.empty() && kind == value_kind::files) throw usage_error(if_empty);
@@ -116,7 +118,11 @@ struct flag {
                                : base::trimmed(text)),
           source};
       if (is_list() && value.text.empty()) throw usage_error(if_empty);
-      if (!is_exact && kind != value_kind::free_text) {
+      const bool is_checked = !is_exact && kind != value_kind::free_text;
+      if ((is_checked || (is_list() && !is_parsed_list)) && base::is_bracketed_list(value.text))
+        value.reject(is_list() ? "one value without brackets around it; repeat the option for more"
+                               : "a value without brackets around it");
+      if (is_checked) {
         if (base::begins_with_quote(value.text)) value.reject("a value without quotes around it");
         if (base::has_unexpanded_variable(value.text))
           value.reject("a value without an unexpanded variable");
@@ -150,7 +156,7 @@ struct flag {
     if (items.empty()) return std::nullopt;
     const std::string_view first = items.front();
     const bool has_bracket = first.starts_with('[');
-    if (base::begins_with_quote(first.substr(has_bracket ? 1 : 0)) ||
+    if (base::begins_with_quote(first) || base::is_bracketed_list(whole.text) ||
         (has_bracket && first.find(']') == first.npos))
       whole.reject("values that are separated by commas, without quotes or brackets");
     return values_from({items.begin(), items.end()}, whole.source);

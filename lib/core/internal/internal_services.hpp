@@ -19,6 +19,8 @@ inline constexpr char component_ring_marker[] = "(internal)";
 inline constexpr char port_service_prefix[] = "lifering.port.";     ///< Its port for peers.
 inline constexpr char lease_service_prefix[] = "lifering.leases.";  ///< The state of its lease.
 
+/// The entry in which an HTTP router that encrypts its hops gossips its channel ID.
+inline constexpr char router_channel_service[] = "lifering.hop";
 /// The entry in which an HTTP router gossips its secret. Whoever knows the secret can pose as a
 /// member, so the entry is only in the protocol's records, and never in a `member`.
 inline constexpr char router_secret_service[] = "lifering.http";

@@ -134,7 +134,8 @@ class segment_table : public owner_table {
     // that only about one segment in 2^no_bid_log2 gets no bid (7/10 approximates ln 2). A segment
     // without a bid must later be scored for every node, so with more nodes we allow fewer of them.
     const auto no_bid_log2 = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 8));
-    const auto ranks = static_cast<std::uint32_t>(no_bid_log2 * size() * 7 / 10 / scores_.size());
+    const auto ranks =
+        std::max(static_cast<std::uint32_t>(no_bid_log2 * size() * 7 / 10 / scores_.size()), 1U);
     // A bid is one word that holds the rank in its upper bits and the node in its lower bits. All
     // bits are inverted, so that the greatest bid wins and zeroed memory means "no bid yet".
     const auto node_bits = static_cast<unsigned>(std::bit_width(scores_.size() - 1));

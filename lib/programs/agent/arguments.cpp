@@ -15,8 +15,8 @@ Runs one member of a lifering cluster. The agent reads commands from stdin, one 
 events and responses to stdout, one JSON object per line, and logs to stderr.
 
 On SIGTERM or SIGINT, the agent leaves the cluster and exits within 5 s. A SIGINT more than a second
-later terminates it immediately. SIGHUP reloads the key and token files. Under systemd, use
-Type=notify: the agent reports readiness when it has joined a cluster, or is serving alone or waiting
+later terminates it immediately. SIGHUP reloads the key and token files, and logs which other
+changes require a restart. Under systemd, use Type=notify: the agent reports readiness when it has joined a cluster, or is serving alone or waiting
 for peers. With --key-file, all packets are encrypted unless --encryption sets a different mode.
 
 )";
@@ -71,7 +71,9 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   syntax.flags.push_back(
       {"quit-on-eof", "", "exit when stdin is closed", programs::store(result.quit_on_eof)});
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
-  if (!programs::parse(syntax, words)) return std::nullopt;
+  const auto parsed = programs::parse(syntax, words);
+  if (!parsed) return std::nullopt;
+  result.file = parsed->file;
   if (!result.options.keyring) {
     // Without encryption keys, start with an empty keyring whose mode is `off`. Adding a key later
     // then doesn't turn encryption on automatically, which would isolate this member from the

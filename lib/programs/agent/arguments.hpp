@@ -10,6 +10,7 @@
 /// while the agent runs.
 struct arguments : programs::member_settings {
   bool quit_on_eof = false;
+  programs::loaded_settings file;
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.

@@ -20,6 +20,7 @@ struct arguments {
   /// The networks of those clients. Empty only if they connect over loopback.
   std::vector<std::string> allowed_clients;
   unsigned threads = 1;  ///< How many threads serve the clients.
+  programs::loaded_settings file;
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.

@@ -16,5 +16,6 @@ target_include_directories(lifering-cli PRIVATE ${CMAKE_CURRENT_BINARY_DIR} ${LI
 if(BUILD_SHARED_LIBS)
   target_sources(lifering-cli PRIVATE $<TARGET_OBJECTS:lifering_base_helpers>)
 endif()
+lifering_link_lookups(cli)
 set_target_properties(lifering-cli PROPERTIES OUTPUT_NAME lifering)
 lifering_install_program(lifering-cli)

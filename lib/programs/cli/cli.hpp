@@ -38,10 +38,17 @@ class client {
  public:
   using query = std::multimap<std::string, std::string>;
 
-  /// `address` is a socket's path or HOST:PORT. A request fails if the member is unresponsive for
-  /// `timeout`.
-  client(std::string address, std::string bearer_token, std::chrono::milliseconds timeout)
-      : address_(std::move(address)), bearer_token_(std::move(bearer_token)), timeout_(timeout) {}
+  struct settings {
+    std::string address{};  ///< A socket's path, HOST:PORT, or a URL.
+    std::string bearer_token{};
+    std::string ca_file{};
+    /// The limit for a request, including the lookup of a name. For watch(), it limits each pause.
+    std::chrono::milliseconds timeout{};
+    /// How much longer a request may take if the member shows within `timeout` that it is running.
+    std::chrono::milliseconds grace{};
+  };
+
+  explicit client(settings given) : given_(std::move(given)) {}
 
   json get(const std::string& path, const query& values = {}) const {
     return request_json("GET", path, values);
@@ -61,13 +68,11 @@ class client {
   json request_json(const char* method, const std::string& path, const query& values) const;
 
   /// Sends a request and returns the body of the response. Whenever more of the body has arrived,
-  /// `consume` is called with it, and may erase the part that it has handled.
+  /// `consume`, if it is set, is called with it, and may erase the part that it has handled.
   std::string send(const char* method, const std::string& target,
-                   const std::function<void(std::string&)>& consume) const;
+                   const std::function<void(std::string&)>& consume = {}) const;
 
-  std::string address_;
-  std::string bearer_token_;
-  std::chrono::milliseconds timeout_;
+  settings given_;
 };
 
 /// The control address to use without --at and $LIFERING_CONTROL: the only socket in
@@ -85,7 +90,7 @@ struct invocation {
   bool as_json = false;
   std::chrono::milliseconds timeout{};  ///< From --timeout, or else the command's default.
   /// Sends the HTTP requests to the member that the command is meant for.
-  client member{"", "", {}};
+  client member{client::settings{}};
 };
 
 // Helpers for the output, and for reading the response from /status.

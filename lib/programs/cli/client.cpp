@@ -9,6 +9,7 @@
 #include "cli.hpp"
 #include "http_client/session.hpp"
 #include "internal/build_version.hpp"
+#include "net/dns/name_lookup.hpp"
 
 namespace cli {
 namespace {
@@ -19,43 +20,76 @@ namespace http_client = lifering::http_client;
 constexpr int max_response_depth =
     16;  ///< How deeply the JSON in a member's response may be nested.
 
-http_client::destination destination_of(std::string address) {
-  if (base::is_socket_path(address)) {
-    if (::access(address.c_str(), W_OK) != 0 && errno == EACCES)
-      throw failure(exit_failed, "permission denied for socket " + address +
-                                     "; run this command as the user that runs the member");
-    return http_client::at_socket(address);
+using std::chrono::milliseconds, std::chrono::steady_clock;
+
+/// A shorter timeout is meant for the member's work, and not for its first sign of life.
+constexpr milliseconds min_probe_timeout{1000};
+
+/// The name's addresses, as destination::resolved. libcurl's own lookup can't be abandoned.
+std::string look_up(const std::string& host, std::uint16_t port, milliseconds timeout) {
+  lifering::net::name_lookup lookup({.host = host, .port = port},
+                                    {.includes_unconfigured_families = true});
+  lookup.begin();
+  const auto found = lookup.wait(timeout);
+  if (!found || found->error) {
+    throw failure(exit_try_again, "failed to look up " + host + ": " +
+                                      (found ? found->error.message() : "the request timed out"));
   }
-  if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {
-    address.erase(0, scheme.size());
-    if (address.ends_with('/')) address.pop_back();
-  }
-  const auto parts = base::split_address(address);
-  // libcurl checks an IPv6 address, whose zone may be the name of an interface.
-  if (!parts || parts->port.value_or(0) == 0 ||
-      !(address.starts_with('[') || lifering::endpoint::parse(address) ||
-        base::is_host_name(parts->host)))
-    throw failure(exit_usage, "invalid control address \"" + address +
-                                  "\": expected HOST:PORT or a Unix socket path");
-  return http_client::at_address(address);
+  std::string list;
+  for (const lifering::endpoint& each : found->addresses)
+    list += (list.empty() ? ':' : ',') + base::bracketed_if_v6(base::host_part(each.to_string()));
+  return host + ':' + std::to_string(port) + list;
 }
 
-/// Returns a response that is still pending if nothing of its body arrives for `timeout`.
-http_client::response exchange(const std::string& address, const http_client::request& request,
-                               std::chrono::milliseconds timeout,
+http_client::destination destination_of(const client::settings& given) {
+  if (base::is_socket_path(given.address)) {
+    if (::access(given.address.c_str(), W_OK) != 0 && errno == EACCES)
+      throw failure(exit_failed, "permission denied for socket " + given.address +
+                                     "; run this command as the user that runs the member");
+    return http_client::at_socket(given.address);
+  }
+  const auto [address, uses_tls] = http_client::control_url(given.address);
+  const auto parts = base::split_address(address);
+  // libcurl checks an IPv6 address, whose zone may be the name of an interface.
+  const bool is_ip = address.starts_with('[') || lifering::endpoint::parse(address);
+  if (!parts || parts->port.value_or(0) == 0 || !(is_ip || base::is_host_name(parts->host))) {
+    throw failure(exit_usage,
+                  "invalid control address \"" + address +
+                      "\": expected HOST:PORT, https://HOST[:PORT] or a Unix socket path");
+  }
+  http_client::destination to = http_client::at_address(address, uses_tls, given.ca_file);
+  if (!is_ip) to.resolved = look_up(std::string(parts->host), *parts->port, given.timeout);
+  return to;
+}
+
+/// Returns a response that is still pending after a timeout.
+http_client::response exchange(const client::settings& given, const http_client::request& request,
                                const std::function<void(std::string&)>& consume) {
-  using std::chrono::milliseconds, std::chrono::steady_clock;
+  auto began = steady_clock::now();
+  const http_client::destination to = destination_of(given);
   http_client::session session;
-  http_client::transfer transfer(session, destination_of(address), request, {});
+  http_client::transfer transfer(session, to, request, {});
+  // A second request tells a member that works on a slow command from one that is silent.
+  std::optional<http_client::transfer> probe;
   http_client::response& received = transfer.received();
-  for (auto deadline = steady_clock::now() + timeout; transfer.is_pending();) {
-    const auto left = std::chrono::ceil<milliseconds>(deadline - steady_clock::now());
-    if (left.count() <= 0) break;
+  while (transfer.is_pending()) {
+    const bool is_running = probe && probe->received().ending == http_client::outcome::complete;
+    const bool needs_probe = !probe && given.grace.count() > 0;
+    const auto limit = needs_probe  ? given.timeout / 2
+                       : is_running ? given.timeout + given.grace
+                       : probe      ? std::max(given.timeout, min_probe_timeout)
+                                    : given.timeout;
+    const auto left = std::chrono::ceil<milliseconds>(began + limit - steady_clock::now());
+    if (left.count() <= 0 && !needs_probe) break;
+    if (left.count() <= 0) {
+      probe.emplace(session, to, http_client::request{.path = "/ready"}, milliseconds{});
+      continue;
+    }
     const std::size_t size_before = received.body.size();
     session.advance(left);
-    if (received.body.size() == size_before) continue;
+    if (!consume || received.body.size() == size_before) continue;
     consume(received.body);
-    deadline = steady_clock::now() + timeout;
+    began = steady_clock::now();
   }
   return std::move(received);
 }
@@ -109,30 +143,40 @@ std::string client::send(const char* method, const std::string& target,
                          const std::function<void(std::string&)>& consume) const {
   using enum http_client::outcome;
   auto received = exchange(
-      address_, {method, target, "", bearer_token_.empty() ? "" : "Bearer " + bearer_token_},
-      timeout_, consume);
+      given_, {method, target, "", given_.bearer_token.empty() ? "" : "Bearer " + given_.bearer_token},
+      consume);
+  if (received.is_untrusted) {
+    throw failure(exit_failed, "failed to verify the certificate of " + given_.address + ": " +
+                                   received.error + "; name its authority with --ca-file");
+  }
+  if (received.ending == failed && http_client::control_url(given_.address).uses_tls)
+    throw failure(exit_try_again, "no response from " + given_.address + ": " + received.error);
   if (received.ending == too_large)
-    throw failure(exit_failed, "the response from " + address_ + " is too large");
+    throw failure(exit_failed, "the response from " + given_.address + " is too large");
   if (received.ending == not_connected)
-    throw failure(exit_try_again, "failed to connect to " + address_ + "; is the member running?");
+    throw failure(exit_try_again, "failed to connect to " + given_.address + "; is the member running?");
   if (received.ending != complete)
-    throw failure(exit_try_again, "no response from " + address_ +
+    throw failure(exit_try_again, "no response from " + given_.address +
                                       ": the request timed out or the connection was closed");
   std::string& body = received.body;
   if (received.status == 200) return std::move(body);
   // The server may repeat our request in its response, and our error message must not show the
   // bearer token.
   for (std::size_t at = 0;
-       !bearer_token_.empty() && (at = body.find(bearer_token_, at)) != body.npos; at += 7)
-    body.replace(at, bearer_token_.size(), "[token]");
+       !given_.bearer_token.empty() && (at = body.find(given_.bearer_token, at)) != body.npos; at += 7)
+    body.replace(at, given_.bearer_token.size(), "[token]");
   if (received.status == 401) {
     throw failure(
         exit_failed,
-        address_ +
-            (bearer_token_.empty() ? " requires a bearer token" : " rejected the bearer token") +
+        given_.address +
+            (given_.bearer_token.empty() ? " requires a bearer token" : " rejected the bearer token") +
             "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN");
   }
-  const auto response = parse_response(body, address_);
+  if ((received.status >= 502 && received.status <= 504) && !body.starts_with('{')) {
+    throw failure(exit_try_again, "the proxy at " + given_.address + " responded with status " +
+                                      std::to_string(received.status) + "; is the member running?");
+  }
+  const auto response = parse_response(body, given_.address);
   throw failure(received.status == 503   ? exit_try_again
                 : received.status == 400 ? exit_usage
                                          : exit_failed,
@@ -143,7 +187,7 @@ json client::request_json(const char* method, const std::string& path, const que
   std::string target = path;
   for (const auto& [name, value] : values)
     target += (target == path ? '?' : '&') + name + '=' + base::percent_encoded(value);
-  return parse_response(send(method, target, [](std::string&) {}), address_);
+  return parse_response(send(method, target), given_.address);
 }
 
 failure client::unexpected_response(const json::exception& error) const {
@@ -171,11 +215,11 @@ void client::watch(const std::function<void(const json&)>& on_event) const {
     constexpr std::string_view field = "data: ";
     for (auto end = body.find("\n\n"); end != body.npos; end = body.find("\n\n")) {
       if (body.starts_with(field))
-        on_event(parse_response(body.substr(field.size(), end - field.size()), address_));
+        on_event(parse_response(body.substr(field.size(), end - field.size()), given_.address));
       body.erase(0, end + 2);
     }
   });
-  throw failure(exit_try_again, "the member at " + address_ + " has stopped");
+  throw failure(exit_try_again, "the member at " + given_.address + " has stopped");
 }
 
 }  // namespace cli

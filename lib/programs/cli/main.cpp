@@ -28,6 +28,10 @@ struct command {
   int default_timeout = 10;  ///< In seconds.
 };
 
+/// The commands that wait for a change. After the timeout, the member gets 5 s to explain it.
+constexpr std::string_view waiting_commands[] = {"rolling", "pin",      "unpin", "dedicate", "watch",
+                                                 "drain",   "uncordon", "leave", "join"};
+
 /// The default timeout, in seconds, of the commands for which the member queries its peers. With
 /// `--profile wan`, it waits 15 s for an unresponsive peer, and may do so several times.
 constexpr int cluster_query_timeout = 60;
@@ -118,6 +122,7 @@ std::string read_token(const programs::flag_value& given) {
 struct extra_flags {
   std::optional<std::string> address;
   std::string bearer_token;
+  std::string ca_file;
 
   /// The switches that were typed on the command line. It is an error if the command doesn't have
   /// one of these. Switches from the environment or a file are not listed, and cause no such error.
@@ -132,10 +137,15 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
   syntax.flags = {
       {"json", "", "print JSON, one object per line", programs::store(call.as_json)},
       {"at", "ADDRESS",
-       "control address of the target member: a Unix socket path or HOST:PORT. The default is "
+       "control address of the target member: a Unix socket path, HOST:PORT, or https://HOST[:PORT] "
+       "for a TLS proxy. The default is "
        "$LIFERING_CONTROL. If that variable is not set, lifering looks for a single socket in "
        "/run/lifering and $XDG_RUNTIME_DIR/lifering",
        [&extra](const flag_value& given) { extra.address = given.text; }},
+      {"ca-file", "F",
+       "PEM file with the certificate authorities for https://. The default is $SSL_CERT_FILE, or "
+       "the system's",
+       programs::store(extra.ca_file)},
       {"control-token-file", "F",
        "file containing the control token. Read-only commands also accept the read token",
        [&extra](const flag_value& given) { extra.bearer_token = read_token(given); }},
@@ -210,11 +220,12 @@ int run(std::span<const char* const> arguments, invocation& call) {
     const programs::flag control{"control", "ADDRESS", "", {}};
     if (const auto values = control.values_in_environment()) extra.address = values->front().text;
   }
-  // Our HTTP timeout is longer than the timeout that we give the member. If the command times out,
-  // we then still receive the member's explanation.
-  constexpr std::chrono::seconds grace{5};
-  call.member = client(extra.address ? *extra.address : default_address(), extra.bearer_token,
-                       call.timeout + grace);
+  const bool waits = std::ranges::contains(waiting_commands, chosen.name);
+  call.member = client({.address = extra.address ? *extra.address : default_address(),
+                        .bearer_token = extra.bearer_token,
+                        .ca_file = extra.ca_file,
+                        .timeout = call.timeout,
+                        .grace = std::chrono::seconds(waits ? 5 : 0)});
   try {
     const int exit_code = chosen.run(call);
     if (!std::cout.flush()) throw failure(exit_failed, "failed to write to stdout");

@@ -1,7 +1,7 @@
 # The code that the programs share.
 
 # The parser of flags. Of the library it needs only lib/core/base, so lifering-sim links it too. Link it before the library.
-add_library(lifering_command_line STATIC command_line.cpp settings_file.cpp)
+add_library(lifering_command_line STATIC command_line.cpp settings_file.cpp toml_guard.cpp)
 if(BUILD_SHARED_LIBS)
   target_sources(lifering_command_line PRIVATE $<TARGET_OBJECTS:lifering_base_helpers>)
 endif()

@@ -8,7 +8,6 @@
 #include <sstream>
 #include <utility>
 
-#include "common/settings_file.hpp"
 #include "internal/build_version.hpp"
 
 namespace programs {
@@ -146,8 +145,13 @@ std::optional<operands> parse(const syntax& rules, std::span<const char* const> 
   }
   const std::vector<flag_value>& files = values[config_flag.name];
   if (files.size() > 1) throw usage_error("--config accepts only one file; combine the files");
-  // merge() keeps the values that the command line or the environment has given.
-  if (!files.empty()) values.merge(read_settings_file(files[0].text, rules.flags));
+  if (!files.empty()) {
+    result.file = {files[0].text, rules.flags, read_settings_file(files[0].text, rules.flags)};
+    for (const auto& [name, given] : values)
+      result.file.overridden.insert(name);
+    // insert() keeps the values that the command line or the environment has given.
+    values.insert(result.file.values.begin(), result.file.values.end());
+  }
 
   // Run the flags' actions before we reject unknown flags, so that --json is already in effect when
   // that error is printed.

@@ -17,6 +17,7 @@
 #include <string_view>
 #include <vector>
 
+#include "common/settings_file.hpp"
 #include "internal/flags.hpp"
 
 namespace programs {
@@ -43,6 +44,7 @@ struct syntax {
 struct operands {
   std::vector<std::string> words;  ///< The operands before `--`, or all if there is no `--`.
   std::vector<std::string> rest;   ///< The operands after `--`, even if they look like flags.
+  loaded_settings file;            ///< What --config has supplied.
 };
 
 /// Reads `arguments`, which don't include the program's name, and runs the actions of the flags.

@@ -49,11 +49,36 @@ watchdog::watchdog(const lifering::cluster& member) {
   });
 }
 
-void reload_secrets(const lifering::cluster& member,
-                    const lifering::detail::member_settings& settings) {
+static void report_changes(const lifering::base::logger& log, const loaded_settings& file) try {
+  std::string effective, overridden;
+  for (const std::string_view name : changed_settings(file)) {
+    std::string& list = file.overridden.contains(name) ? overridden : effective;
+    list.append(list.empty() ? "" : ", ").append(name);
+  }
+  if (!effective.empty()) {
+    log(lifering::log_level::warning,
+        "Changed settings in " + file.path + " require a restart: " + effective + '.');
+  }
+  if (!overridden.empty()) {
+    log(lifering::log_level::warning,
+        "Changed settings in " + file.path +
+            " have no effect, even after a restart, because the command line or the environment "
+            "sets them: " + overridden + '.');
+  }
+  if (effective.empty() && overridden.empty())
+    log(lifering::log_level::info, "The settings in " + file.path + " have not changed.");
+} catch (const lifering::detail::usage_error& error) {
+  log(lifering::log_level::warning,
+      std::string("Failed to read the settings file, so a restart would fail: ") + error.what());
+}
+
+void reload(const lifering::cluster& member, const lifering::detail::member_settings& settings,
+            const loaded_settings& file) {
+  const auto& log = lifering::log_of(member);
+  bool has_secrets = false;
   const auto report = [&](const std::string& what, const lifering::result<>& reloaded,
                           const std::string& detail) {
-    const auto& log = lifering::log_of(member);
+    has_secrets = true;
     if (reloaded) return log(lifering::log_level::info, "Reloaded the " + what + detail);
     log(
         lifering::log_level::warning,
@@ -65,6 +90,9 @@ void reload_secrets(const lifering::cluster& member,
   }
   if (!settings.token_files.empty())
     report("control tokens", lifering::detail::reload_token_files(member, settings), ".");
+  if (!has_secrets)
+    log(lifering::log_level::info, "Reloaded nothing: this member has no key file or token file.");
+  if (!file.path.empty()) report_changes(log, file);
 }
 
 void force_exit_after(std::chrono::seconds time) noexcept {

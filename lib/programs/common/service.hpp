@@ -7,6 +7,7 @@
 #include <string_view>
 #include <thread>
 
+#include "common/settings_file.hpp"
 #include "internal/member_flags.hpp"
 
 namespace programs {
@@ -26,9 +27,10 @@ class watchdog {
   std::jthread thread_;
 };
 
-/// Handles SIGHUP: reads the key files and the token files again, and logs the outcome.
-void reload_secrets(const lifering::cluster& member,
-                    const lifering::detail::member_settings& settings);
+/// Handles SIGHUP: reads the key files and the token files again. Logs the outcome, and which
+/// changes of the settings file require a restart.
+void reload(const lifering::cluster& member, const lifering::detail::member_settings& settings,
+            const loaded_settings& file);
 
 /// Ends the process with `exit_failed` after this time, whatever its threads are waiting for. A
 /// program calls this when it begins to shut down. Safe in a signal handler.

@@ -8,6 +8,7 @@
 
 #include "base/input.hpp"
 #include "base/text.hpp"
+#include "common/toml_guard.hpp"
 
 namespace programs {
 namespace {
@@ -16,8 +17,6 @@ namespace base = lifering::base;
 using lifering::detail::flag, lifering::detail::usage_error, lifering::detail::value_kind;
 
 constexpr std::size_t max_settings_size = 256 << 10;
-/// toml11 calls itself for each open bracket, and has no limit of its own.
-constexpr int max_open_brackets = 16;
 
 #if TOML11_VERSION_MAJOR >= 4
 std::size_t line_of(const toml::value& value) {
@@ -40,24 +39,33 @@ std::string cause_of(const toml::syntax_error& error) {
   return std::string(colon == std::string_view::npos ? first : first.substr(colon + 2));
 }
 
-toml::value parse_toml(const std::string& path, const std::string& text) try {
-  int open = 0;
-  for (const char c : text) {
-    if (c == '[' || c == '{') ++open;
-    if ((c == ']' || c == '}') && open > 0) --open;
-    if (open > max_open_brackets) throw usage_error("too many unclosed brackets in " + path);
-  }
-  std::istringstream stream(text);
+std::string flag_name_of(std::string_view key) {
+  std::string name = base::lower_case(base::trimmed(key));
+  std::ranges::replace(name, '_', '-');
+  return name;
+}
+
+/// The line in parentheses, unless it might hold a secret. That excludes any unknown option.
+std::string excerpt(std::string_view text, std::size_t number, std::span<const flag> flags) {
+  base::line_reader lines("\n");
+  std::string_view line;
+  while (lines.number() < number && !text.empty())
+    line = base::trimmed(lines.take(text).value_or(""));
+  const std::string name = flag_name_of(line.substr(0, line.find_first_of("=: \t")));
+  const bool is_harmless = std::ranges::contains(flags, name, &flag::name) &&
+                           !name.contains("token") && !name.contains("key");
+  return is_harmless ? " (" + std::string(line.substr(0, 100)) + ')' : "";
+}
+
+toml::value parse_toml(const std::string& path, const std::string& text,
+                       const guarded_toml& guarded, std::span<const flag> flags) try {
+  std::istringstream stream(guarded.text);
   return toml::parse(stream, path);
 } catch (const toml::syntax_error& error) {
-  base::line_reader lines("\n");
-  std::string_view rest = text;
-  std::string_view line;
-  while (lines.number() < line_of(error) && !rest.empty())
-    line = lines.take(rest).value_or("");
+  const std::size_t line = guarded.original_line(line_of(error));
   throw usage_error(
-      "invalid TOML in " + path + ", line " + std::to_string(lines.number()) + " (" +
-      std::string(base::trimmed(line).substr(0, 100)) + "): " + cause_of(error) +
+      "invalid TOML in " + path + ", line " + std::to_string(line) + excerpt(text, line, flags) +
+      ": " + cause_of(error) +
       "; write each option once, put text and units in quotes, as in warm-up = \"30s\", "
       "and use single quotes if the text has a backslash");
 }
@@ -89,12 +97,12 @@ std::string text_of(const toml::value& value, const flag& row, const std::string
 value_map read_settings_file(const std::string& path, std::span<const flag> flags) {
   const auto text = base::read_text_file(path, max_settings_size);
   if (!text) throw usage_error("--config: " + text.message());
-  const toml::value document = parse_toml(path, *text);
+  const guarded_toml guarded = guard_toml(*text, path);
+  const toml::value document = parse_toml(path, *text, guarded, flags);
   value_map values;
   for (const auto& [key, value] : document.as_table()) {
-    const std::string place = " in " + path + ", line " + std::to_string(line_of(value));
-    std::string name = base::lower_case(key);
-    std::ranges::replace(name, '_', '-');
+    const std::string place = " in " + path + ", line " + std::to_string(guarded.original_line(line_of(value)));
+    const std::string name = flag_name_of(key);
     if (value.is_table())
       throw usage_error("unexpected section " + base::quoted(key) + place + "; remove it");
     const auto row = std::ranges::find(flags, name, &flag::name);
@@ -104,10 +112,22 @@ value_map read_settings_file(const std::string& path, std::span<const flag> flag
     for (const toml::value& each :
          row->is_list() && value.is_array() ? value.as_array() : toml::array(1, value))
       texts.push_back(text_of(each, *row, source));
-    if (!values.emplace(row->name, row->values_from(texts, source)).second)
+    if (!values.emplace(row->name, row->values_from(texts, source, value.is_array())).second)
       throw usage_error(source + " is specified more than once");
   }
   return values;
+}
+
+std::vector<std::string_view> changed_settings(const loaded_settings& loaded) {
+  value_map before = loaded.values;
+  value_map after = read_settings_file(loaded.path, loaded.flags);
+  std::vector<std::string_view> changed;
+  for (const flag& row : loaded.flags) {
+    constexpr auto text = &lifering::detail::flag_value::text;
+    if (!std::ranges::equal(before[row.name], after[row.name], {}, text, text))
+      changed.push_back(row.name);
+  }
+  return changed;
 }
 
 }  // namespace programs

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -18,5 +19,17 @@ using value_map = std::map<std::string_view, std::vector<lifering::detail::flag_
 /// Reads the file's values for these flags. Throws usage_error, which names the file and the line.
 value_map read_settings_file(const std::string& path,
                              std::span<const lifering::detail::flag> flags);
+
+/// The file as a program has read it at its start.
+struct loaded_settings {
+  std::string path;  ///< Empty if the program has no file.
+  std::vector<lifering::detail::flag> flags{};
+  value_map values{};
+  std::set<std::string_view> overridden{};  ///< Set on the command line or in the environment.
+};
+
+/// Reads the file again, and returns the names of the flags whose values in it have changed. Runs
+/// no flag's action. Throws usage_error.
+std::vector<std::string_view> changed_settings(const loaded_settings& loaded);
 
 }  // namespace programs

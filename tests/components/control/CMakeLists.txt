@@ -39,6 +39,14 @@ lifering_add_test(control.scripted_commands COMMAND ${commands_test} Changes Vie
 lifering_add_test(control.scripted_rolling COMMAND ${commands_test} Rolling LABELS cli process long WAITS)
 lifering_add_test(control.scripted_timeouts COMMAND ${commands_test} Timeouts LABELS cli process long WAITS)
 
+if(TARGET lifering::client AND NOT LIFERING_SANITIZE)
+  lifering_program(table_reader SOURCES table_reader.cpp LINKS lifering::client)
+  lifering_add_test(control.remote
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/remote_test.py
+      $<TARGET_FILE:lifering-cli> $<TARGET_FILE:lifering-agent> $<TARGET_FILE:table_reader>
+    LABELS cli process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endif()
+
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)
   set(files ${PROJECT_SOURCE_DIR}/examples/deploy)

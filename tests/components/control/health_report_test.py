@@ -249,6 +249,18 @@ class Quorum(Case):
         a.post("/uncordon")
         self.assertEqual(a.metric("below_quorum"), 0)
 
+    def test_a_quorum_that_two_sides_can_meet_is_a_warning_and_no_fault(self):
+        a, _, _ = self.trio("--quorum", "2")
+        Agent(self, "observer", "--weight", "0", seed=a)
+        self.check_summary(a, "Healthy: all 4 members .*")
+        for quorum, cause in ("2", "a quorum of 2 is no majority of 4 members"), ("0", "some members have no quorum"):
+            surge = Agent(self, "d", "--quorum", quorum, seed=a)
+            self.check_summary(a, f"Warning .*: both sides of a partition could serve, because {cause}; .* set the quorum to 3 .*")
+            self.assertTrue(a.get("/status")["well"])
+            surge.post("/leave")
+            surge.end()
+            self.check_summary(a, "Healthy: all 4 members .*")
+
     def test_a_lone_member_names_its_quorum_before_and_after_an_uncordon(self):
         a, b, c = self.trio("--quorum", "2")
         for each in b, c:

@@ -14,7 +14,7 @@ endif()
 lifering_test(http SOURCES router_test.cpp LINKS lifering::http PkgConfig::lifering_httplib LABELS long WAITS)
 
 lifering_program(http_member SOURCES member.cpp LINKS lifering::http lifering::control lifering::microhttpd PkgConfig::lifering_httplib)
-foreach(subject protocol retries capacity health moves operations ports transfers)
+foreach(subject protocol encryption retries capacity health moves operations ports transfers)
   lifering_add_test(http.${subject}
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${subject}_test.py $<TARGET_FILE:http_member>
     LABELS process long WAITS TIMEOUT 900

@@ -15,6 +15,8 @@ class Moves(Cluster):
         is_chunked = request.path not in ("/unframed", "/sized")
         headers = {"/unframed": "Connection: close|", "/sized": "Content-Length: 100000|",
                    "/events": CHUNKED + "Content-Type: text/event-stream|",
+                   "/marked": CHUNKED + f"Lifering-Key: {self.members[1].key}|",
+                   "/reply": CHUNKED + "Content-Type: text/event-stream|Content-Disposition: attachment|",
                    "/attachment": CHUNKED + "content-disposition: Attachment; filename=export.csv|",
                    "/inline": CHUNKED + "Content-Disposition: inline|"}.get(request.path, CHUNKED)
         request.send(f"HTTP/1.1 200 OK|{headers}|")
@@ -36,7 +38,8 @@ class Moves(Cluster):
         first, second = self.start(RESPONSE_TIMEOUT_MS=5000)
         self.script = self.trickle
         cut = [self.open(f"GET {path}", at=member.address) for path in ("/plain", "/unframed", "/inline") for member in self.members]
-        kept = [self.open("GET /sized"), self.open("GET /attachment"), self.open("POST /plain"),
+        cut.append(self.open("POST /plain"))
+        kept = [self.open("GET /sized"), self.open("GET /attachment"), self.open("POST /reply"),
                 self.open("GET /plain", key=first.key), self.open("GET /plain", key="", at=second.address)]
         began = time.monotonic()
         second.query("/drain", "POST")
@@ -47,16 +50,25 @@ class Moves(Cluster):
         eventually(lambda: all(kept))
         self.assertEqual((cut, kept), ([[0]] * len(cut), [[200]] * len(kept)))
 
+    def test_a_stream_of_any_method_is_cut_off_when_its_key_moves(self):
+        _, second = self.start()
+        self.script = self.trickle
+        cut = [self.open(f"{method} {path}", at=member.address)
+               for method in ("GET", "POST", "PUT") for path in ("/events", "/marked") for member in self.members]
+        second.query("/drain", "POST")
+        eventually(lambda: all(cut))
+        self.assertEqual(cut, [[0]] * len(cut))
+
     def test_a_member_below_its_quorum_cuts_off_its_streams(self):
         _, second, _ = self.with_quorum()
         self.script = self.trickle
-        cut = [self.open(f"GET {path}", at=second.address) for path in ("/events", "/plain")]
+        cut = [self.open(f"{method} {path}", at=second.address) for method in ("GET", "POST") for path in ("/events", "/plain")]
         keyless = self.open("GET /events", key="", at=second.address)
         self.kill_peers_of(second)
         eventually(lambda: all(cut))
         self.released.set()
         eventually(lambda: keyless)
-        self.assertEqual((cut, keyless), ([[0], [0]], [200]))
+        self.assertEqual((cut, keyless), ([[0]] * 4, [200]))
 
     def test_a_member_below_its_quorum_starts_no_queued_write(self):
         _, second, _ = self.with_quorum(WORKERS=2)

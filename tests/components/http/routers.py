@@ -13,6 +13,7 @@ import os
 import pathlib
 import re
 import resource
+import secrets
 import select
 import socket
 import socketserver
@@ -31,6 +32,7 @@ LONGER_THAN_SETTLING = 4  # Seconds.
 IS_SANITIZED = bool(os.environ.get("SANITIZERS"))
 # Unless a test is about them, no timeout may expire on a slow machine.
 PATIENT = {"RESPONSE_TIMEOUT_MS": 2000 * PATIENCE, "HANG_TIMEOUT_MS": 2000 * PATIENCE, "SHUTDOWN_DELAY_MS": 0}
+ENCRYPTION_KEY = secrets.token_hex(32)
 ports = itertools.count(20000)
 
 
@@ -140,11 +142,14 @@ class Member:
     def __init__(self, processes, name, variables):
         self.processes, self.name, self.variables = processes, name, variables
         self.gossip, self.address, self.control = (f"{HOST}:{next(ports)}" for _ in range(3))
-        self.log_file = processes.directory / f"{name}.log"
+        self.log_file, self.key_file = processes.directory / f"{name}.log", processes.directory / f"{name}.key"
+        self.key_file.touch(0o600)
+        self.key_file.write_text(ENCRYPTION_KEY)
 
     def start(self, seed):
         variables = {"LIFERING_NAME": self.name, "LIFERING_CLUSTER": "http", "LIFERING_BIND": self.gossip, "LIFERING_SEEDS": seed.gossip,
-                     "LIFERING_SERVICE": self.address, "LIFERING_CONTROL": self.control, "JOURNAL": "journal", **self.variables}
+                     "LIFERING_SERVICE": self.address, "LIFERING_CONTROL": self.control, "LIFERING_KEY_FILE": self.key_file,
+                     "JOURNAL": "journal", **self.variables}
         limit = ["prlimit", f"--nofile={variables['FILES']}"] if "FILES" in variables else []
         with open(self.log_file, "a") as log:
             self.process = self.processes.start([*limit, os.path.abspath(sys.argv[1])], stderr=log, env={

@@ -4,6 +4,7 @@
 
 #include "http/rules/admission.hpp"
 #include "http/rules/hang_detector.hpp"
+#include "http/rules/hop_rule.hpp"
 #include "http/rules/port_budget.hpp"
 #include "http/rules/retry_rule.hpp"
 #include "support/assertions/catch.hpp"
@@ -12,6 +13,34 @@ namespace lifering::http_detail {
 namespace {
 
 using namespace std::chrono_literals;
+
+TEST_CASE("a hop is plaintext only if its recipient accepts that and either side can't encrypt") {
+  const hop_offer plain{.secret = "secret"}, both{"id", "secret"}, strict{.channel_id = "id"};
+  CHECK(choose_hop(both, both) == hop{true, "id"});
+  CHECK(choose_hop(strict, strict) == hop{true, "id"});
+  CHECK(choose_hop(strict, plain) == hop{false, "secret"});
+  CHECK(choose_hop(plain, both) == hop{false, "secret"});
+  CHECK(choose_hop(plain, strict).recipient.empty());
+}
+
+TEST_CASE("a router accepts plaintext until 5 s after its last reason, and then drops its secret") {
+  const auto reason = GENERATE(hop_rule::situation{.encrypts = false},
+                               hop_rule::situation{.encrypts = true, .has_plaintext_only_peer = true});
+  hop_rule rule("id");
+  base::time_point now{};
+  int secrets = 0;
+  const auto secret_after = [&](base::duration time, hop_rule::situation current) {
+    rule.advance(now += time, current, [&] { return std::to_string(++secrets); });
+    CHECK(rule.offer().channel_id == (current.encrypts ? "id" : ""));
+    return rule.offer().secret;
+  };
+  CHECK(secret_after(0s, {.encrypts = true}).empty());
+  CHECK(secret_after(1s, reason) == "1");
+  CHECK(secret_after(1h, {.encrypts = true}) == "1");
+  CHECK(secret_after(4999ms, {.encrypts = true}) == "1");
+  CHECK(secret_after(1ms, {.encrypts = true}).empty());
+  CHECK(secret_after(1s, reason) == "2");
+}
 
 TEST_CASE("a request is retried only while that is safe, and its status says whether it ran") {
   using enum outcome;

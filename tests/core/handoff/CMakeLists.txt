@@ -20,7 +20,7 @@ lifering_add_test(handoff_machine.rules
 add_dependencies(release_tests lifering)
 
 if(TARGET rate_limiter AND TARGET lifering-cli)
-  foreach(case IN ITEMS rolling_restart pause blocked_tcp lossy_drain)
+  foreach(case IN ITEMS rolling_restart pause blocked_tcp lossy_drain changed_window)
     lifering_add_test(rate_limiter.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/rate_limiter_test.py $<TARGET_FILE:rate_limiter> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")

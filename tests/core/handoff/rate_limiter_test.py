@@ -130,6 +130,21 @@ def blocked_tcp():
     eventually(lambda: expected in members[0].log.read_text(), lambda: f"{expected} is not in {members[0].log.read_text()}")
 
 
+def changed_window():
+    """A tenant that keeps calling gets its requests through again after its count has moved to a member with another window."""
+    previous = Member(1).start(LIMIT="1", WINDOW="2")
+    previous.wait_until_ready()
+    for number, window in (2, "3"), (3, "1"):
+        member = Member(number).start(LIMIT="1", WINDOW=window)
+        eventually(lambda: request(previous.host.ip, 8080, "POST", "/take", "acme")[0] == 429)
+        member.wait_for_ring(2)
+        previous.process.terminate()
+        for status in 429, 200, 429, 200:
+            eventually(lambda: request(member.host.ip, 8080, "POST", "/take", "acme")[0] == status)
+        assert previous.process.wait(PATIENCE) == 0, previous.log.read_text()
+        previous = member
+
+
 def lossy_drain():
     """The next owner lacks the map. The commands that wait for the drain report the loss, and not a timeout."""
     programs = pathlib.Path(sys.argv[1]).parent

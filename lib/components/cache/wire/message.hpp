@@ -295,7 +295,8 @@ struct update {
   /// Tells the first backup that this many further writes to the shard have reached all backups.
   /// When that backup serves reads in place of the owner, it may show only such writes.
   std::uint32_t committed = 0;
-  /// The entries haven't changed. They are sent again so that the backup doesn't evict them.
+  /// This is no write of the owner. The entries are sent again so that the backup doesn't evict
+  /// them. With `clear`, any member may send it.
   bool refresh = false;
 
   static auto fields(auto& self) {

@@ -7,7 +7,9 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include <cstdint>
 #include <cstring>
+#include <fstream>
 
 #include "base/system/descriptor.hpp"
 #include "base/system/socket_address.hpp"
@@ -38,6 +40,17 @@ inet_diag_req_v2 query_for(const endpoint& source, const endpoint& destination) 
   return query;
 }
 
+/// In a user namespace, the kernel reports each user without a mapping as the overflow user.
+bool may_be_unmapped(uid_t user) {
+  constexpr uid_t usual_overflow_user = 65534;
+  uid_t overflow_user = 0;
+  if (!(std::ifstream("/proc/sys/kernel/overflowuid") >> overflow_user))
+    overflow_user = usual_overflow_user;
+  std::uint64_t inside = 0, outside = 0, mapped_users = 0;
+  std::ifstream("/proc/self/uid_map") >> inside >> outside >> mapped_users;
+  return user == overflow_user && mapped_users != UINT32_MAX;
+}
+
 template <class Payload>
 struct netlink_message {
   nlmsghdr header;
@@ -60,7 +73,7 @@ std::optional<uid_t> owner_of_other_end(int socket) try {
   // the kernel returns any that listens on its port.
   const inet_diag_msg& found = reply.payload;
   if (reply.header.nlmsg_type != SOCK_DIAG_BY_FAMILY || found.idiag_inode == 0 ||
-      found.idiag_state == TCP_LISTEN)
+      found.idiag_state == TCP_LISTEN || may_be_unmapped(found.idiag_uid))
     return std::nullopt;
   return found.idiag_uid;
 } catch (const std::system_error&) {

@@ -81,7 +81,7 @@ awaitable<void> front_end::make_room() {
 }
 
 void front_end::start(tcp_socket socket, const endpoint& address) {
-  const auto added = idle_.emplace(idle_.end(), router_.io, std::move(socket), ip_of(address));
+  const auto added = idle_.emplace(idle_.end(), router_, std::move(socket), ip_of(address));
   ++router_.connections;
   asio::co_spawn(router_.io, serve(added), [this, added](const std::exception_ptr& thrown) {
     list_of(*added).erase(added);
@@ -136,7 +136,7 @@ awaitable<void> front_end::linger(client& from, bool is_request_received) {
 awaitable<persistence> front_end::serve_request(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
-  incoming_request request({router_.secret, from->ip, host_, router_.options.max_buffered_body});
+  incoming_request request({router_.recipient_on(link), from->ip, host_, router_.options.max_buffered_body});
   set_idle(from, true);  // A request's first byte restarts the time.
 
   std::optional<http_error> error;

@@ -28,9 +28,9 @@ class front_end {
 
  private:
   struct client {
-    client(asio::io_context& io, tcp_socket socket, std::string address)
-        : changed(io),
-          link(connection::accepted(std::move(socket), changed)),
+    client(router_context& router, tcp_socket socket, std::string address)
+        : changed(router.io),
+          link(connection::accepted(std::move(socket), changed, router.keys)),
           ip(std::move(address)) {}
 
     wakeup changed;

@@ -15,11 +15,16 @@ thread_local std::vector<std::string> spares;
 
 }  // namespace
 
-void append_bytes(std::string& out, std::string_view bytes) {
-  if (out.capacity() < min_spare_size && bytes.size() >= min_spare_size && !spares.empty()) {
+void reserve_bytes(std::string& out, std::size_t more) {
+  if (out.capacity() < min_spare_size && more >= min_spare_size && !spares.empty()) {
     out.swap(spares.back().assign(out));
     spares.pop_back();
   }
+  out.reserve(out.size() + more);
+}
+
+void append_bytes(std::string& out, std::string_view bytes) {
+  reserve_bytes(out, bytes.size());
   out += bytes;
 }
 

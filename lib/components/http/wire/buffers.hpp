@@ -7,7 +7,10 @@
 
 namespace lifering::http_detail {
 
-/// Like `out += bytes`, but takes a large buffer from those that this thread has released.
+/// Makes room for `more` bytes. Takes a large buffer from those that this thread has released.
+void reserve_bytes(std::string& out, std::size_t more);
+
+/// Like `out += bytes`, after reserve_bytes().
 void append_bytes(std::string& out, std::string_view bytes);
 
 /// Leaves the string empty and without memory. A thread keeps at most 8 MiB for reuse.

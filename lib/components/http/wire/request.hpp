@@ -10,7 +10,8 @@ namespace lifering::http_detail {
 
 /// What the requests of one connection share. The texts must outlive the requests.
 struct request_context {
-  std::string_view secret;        ///< This router's secret.
+  /// What a peer must send as `Lifering-Forwarded`. It is read when the head has arrived.
+  const std::string& recipient;
   std::string_view sender_ip;     ///< For `X-Forwarded-For`.
   std::string_view default_host;  ///< For a request of HTTP/1.0 that has no `Host`.
   std::size_t max_buffered_body;
@@ -18,7 +19,7 @@ struct request_context {
 
 enum class sender {
   client,
-  peer,             ///< A router that knows this router's secret.
+  peer,             ///< A router that knows this router's secret or channel ID.
   misdirected_peer  ///< A router that meant another process, or a client that poses as a member.
 };
 
@@ -65,7 +66,7 @@ class incoming_request {
 
   /// The head and the buffered part of the body.
   std::string format_for_server(bool keep_alive) const;
-  std::string format_for_peer(std::string_view secret, const forwarding& how) const;
+  std::string format_for_peer(std::string_view recipient, const forwarding& how) const;
 
   /// What has arrived of the body beyond its buffered part since the last call, ready to be sent.
   std::string take_more_body();
@@ -96,7 +97,7 @@ class incoming_request {
 /// Whether http_request::header() has read a repeated name on this thread since the last call.
 bool take_repeated_header_flag() noexcept;
 
-/// The request with which a router checks its server, or, with a secret, another router.
-std::string format_probe(std::string_view host, std::string_view secret = {});
+/// The request with which a router checks its server, or, with a recipient, another router.
+std::string format_probe(std::string_view host, std::string_view recipient = {});
 
 }  // namespace lifering::http_detail

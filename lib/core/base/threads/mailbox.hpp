@@ -13,7 +13,7 @@
 
 namespace lifering::base {
 
-/// Thread-safe. No function but run() blocks, so its caller may hold a lock.
+/// Thread-safe. post() and close() never block, so their caller may hold a lock.
 class mailbox {
  public:
   /// Does what is due, and returns the steady_now() at which it must be called again, or `never`.
@@ -42,10 +42,15 @@ class mailbox {
   /// Calls `advance` immediately, after the posted tasks, and at its deadline. It may be early.
   void run(const step& advance) {
     for (time_point deadline{};; deadline = advance()) {
-      for (const auto& task : take(deadline))
-        if (!is_closed()) task();
+      run_tasks(deadline);
       if (is_closed()) return;
     }
+  }
+
+  /// Runs the posted tasks. Waits until `deadline` for news, and by default not at all.
+  void run_tasks(time_point deadline = {}) {
+    for (const auto& task : take(deadline))
+      if (!is_closed()) task();
   }
 
   bool is_closed() const {

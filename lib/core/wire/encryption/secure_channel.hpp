@@ -55,6 +55,8 @@ class secure_channel {
   /// The bytes to write. The caller erases what it has written.
   std::string& output() { return output_; }
 
+  /// Whether the peers have agreed on a key. Only then does the hello prove anything.
+  bool is_encrypted() const noexcept { return is_encrypted_; }
   /// Whether the keyring still allows this connection's encryption key, or its lack of one. The
   /// caller checks this regularly, and closes the connection if it is false.
   bool encryption_is_current() const;

@@ -1297,6 +1297,29 @@ TEST_CASE("an owner clears a shard although its backup is frozen, but doesn't re
   CHECK(!world.hosts[owner].store->peek(shard, "key"));
 }
 
+TEST_CASE("a clear reaches the backups of a frozen owner, and the owner when it resumes") {
+  shard_simulator world(1, simulated(GENERATE(2U, 3U)), 4);
+  world.submit(0, "key", "value");
+  world.run_for(100ms);
+  const auto shard = detail::shard_of("key", world.settings);
+  const std::size_t owner = world.owner_of("key");
+  const std::size_t sender = (owner + GENERATE(1U, 2U, 3U)) % 4;
+  world.gossip_works = false;
+  world.hosts[owner].frozen = true;
+
+  std::optional<outcome> cleared;
+  world.submit_with(sender, {.kind = detail::operation::clear, .shard = shard, .timeout_ms = 200},
+                    [&](outcome ended, auto) { cleared = ended; });
+  world.run_for(400ms);
+  REQUIRE(cleared);
+  CHECK(cleared != outcome::done);
+  for (std::size_t host = 0; host < 4; ++host)
+    CHECK(world.hosts[host].store->peek(shard, "key").has_value() == (host == owner));
+  world.hosts[owner].frozen = false;
+  world.run_for(100ms);
+  CHECK(!world.hosts[owner].store->peek(shard, "key"));
+}
+
 TEST_CASE("an owner spreads a burst of requests over several iterations of the event loop") {
   shard_simulator world(1, simulated(1), 1);
   for (int i = 0; i < 1000; ++i)
