@@ -93,11 +93,11 @@ def _core():
     lifecycle = ["lib/core/cluster/lifecycle/*.cpp"]
     layers = [_layer(name, ["lib/core/%s/**/*.cpp" % name]) for name in ["base", "ring", "swim", "wire", "net", "state_map"]]
     layers += [_layer("lifecycle", lifecycle), _layer("cluster", ["lib/core/cluster/**/*.cpp"], exclude = lifecycle)]
-    handoff = ["lib/core/handoff/driver.cpp", "lib/core/handoff/options.cpp"]
-    layers += [_layer("handoff", handoff), _layer("handoff_machine", ["lib/core/handoff/*.cpp"], exclude = handoff)]
+    handoff = ["lib/core/handoff/driver/*.cpp"]
+    layers += [_layer("handoff", handoff), _layer("handoff_machine", ["lib/core/handoff/**/*.cpp"], exclude = handoff)]
     _library(
         "lifering",
-        layers + [_messages("core", "wire", ["lifering", "record"]), _messages("core", "cluster", ["condition"]), _messages("core", "state_map", ["erasure"]), _messages("core", "handoff", ["handoff"]), _build_version()],
+        layers + [_messages("core", "wire", ["lifering", "record"]), _messages("core", "cluster", ["condition"]), _messages("core", "state_map", ["erasure"]), _messages("core", "handoff", ["handoff", "legacy"]), _build_version()],
         uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
         hdrs = native.glob(["include/**/*.hpp"]),
         includes = ["include"],

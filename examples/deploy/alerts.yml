@@ -131,6 +131,20 @@ groups:
         annotations:
           summary: "Member {{ $labels.instance }} lost objects of the handoff map {{ $labels.map }}. Check its logs for the cause."
 
+      - alert: LiferingObjectsWithoutBackup
+        expr: lifering_handoff_objects_unprotected > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} object(s) of the handoff map {{ $labels.map }} on {{ $labels.instance }} have no backup. Run 'lifering status'."
+
+      - alert: LiferingHandoffMapLacksRoom
+        expr: lifering_handoff_spare_capacity <= 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No member can be spared: if one stops, the handoff map {{ $labels.map }} on {{ $labels.instance }} will reject new keys. Add a member, or raise its capacity."
+
       - alert: LiferingKeyStuck
         expr: lifering_ownership_stuck_keys > 0
         for: 2m

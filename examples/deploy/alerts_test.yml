@@ -262,6 +262,27 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="LiferingObjectsLost"}', value: 1}]
 
+  - name: objects lack a backup for a short while, and then for long
+    interval: 1m
+    input_series:
+      - {series: 'lifering_handoff_objects_unprotected{job="shop", instance="a", map="usage"}', values: 0+0x5 9+0x2 0+0x10 9+0x20}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 18m
+        exp_samples: []
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingObjectsWithoutBackup"}', value: 1}]
+
+  - name: a handoff map has no room for the keys of another member
+    interval: 1m
+    input_series:
+      - {series: 'lifering_handoff_spare_capacity{job="shop", instance="a", map="usage"}', values: 5000-1000x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingHandoffMapLacksRoom"}', value: 1}]
+
   - name: a cache node waits for its majority
     interval: 1m
     input_series:

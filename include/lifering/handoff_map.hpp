@@ -8,12 +8,9 @@
 //     if (!held) return route_again_or_fail(held.error());  // For example errc::not_owner.
 //     tenant& found = held->has_value() ? **held : held->emplace();
 //
-// **While no member crashes, is declared failed or is cut off, and the next owner has the map, at
-// most one member can lock a key, and it finds the object as the last lock left it. Any loss is
-// reported by handoff_lock::intact_for().**
-//
-// A crash loses that member's objects. Each side of a partition serves its own copy, and the larger
-// side's copy remains when it heals. examples/guide/handoff.md has the details and the limits.
+// **Each object has a backup on another member, so it survives the crash, pause or isolation of any
+// one member or zone. A change for which commit() has succeeded is never undone by such a fault.
+// handoff_lock::intact_for() reports any loss.** examples/guide/handoff.md has the details.
 #pragma once
 
 #include <chrono>
@@ -41,7 +38,7 @@ struct LIFERING_API handoff_map_options {
   std::string name{};
 
   /// With this many keys on this member, 1 to 100 million, lock() rejects new ones. Objects that
-  /// arrive from other members are always accepted. The map allocates 32 bytes per unit of capacity
+  /// arrive from other members are always accepted, and backups don't count. The map allocates 32 bytes per unit of capacity
   /// in advance. Limit the size of your keys and objects yourself.
   std::size_t capacity = 100'000;
 
@@ -56,18 +53,50 @@ struct LIFERING_API handoff_map_options {
   /// The service ring by which you route the keys, or empty for the cluster ring.
   std::string service{};
 
+  /// 1 keeps a backup of each object on the member that would own its key next, in another zone if
+  /// there is one. With 0, this member's objects have no backup, and it keeps none for others.
+  unsigned backups = 1;
+
+  /// How long the end of a blocking lock waits for the backup of its change. 0 or more. It reports
+  /// nothing, and doesn't wait while there is no member for a backup; see handoff_lock::commit().
+  std::chrono::milliseconds backup_wait{250};
+
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };
 
-/// How an object travels between members. Both functions are required. They run on the map's
-/// thread, and must not block. An exception loses only that object, and is logged.
+/// The type of handoff_functions::departed, whose last parameter is optional.
+template <class T>
+struct departure_function : std::function<void(std::string_view, T&, handoff_departure)> {
+  using std::function<void(std::string_view, T&, handoff_departure)>::function;
+
+  template <std::invocable<std::string_view, T&> Function>
+  departure_function(Function function)
+      : departure_function([function](std::string_view key, T& object, handoff_departure) mutable { function(key, object); }) {}
+};
+
+/// How objects travel between members. Only `save` and `restore` are required. The functions run on
+/// the map's thread or on one that uses a lock, and must not block. An exception is logged.
+///
+/// Only one of `save`, `restore` and `merge` runs at a time, and those must not use the map.
 template <class T>
 struct handoff_functions {
-  /// Returns at most 64 MiB, or the object is lost.
+  /// Returns at most 64 MiB. It runs after each lock that may have changed the object, and equal
+  /// bytes mean that it has not. An object that can't be saved is lost when it has to move.
   std::function<std::string(const T&)> save{};
-  /// During a rollout, the bytes may come from an earlier or a later version of your program.
+  /// During a rollout, the bytes may come from an earlier or a later version of your program. An
+  /// exception loses only that object.
   std::function<T(std::string_view)> restore{};
+
+  /// Adds `other` to `kept`, if both sides of a partition have created an object for this key.
+  /// Objects with a common past are never merged. By default, `other` is dropped.
+  std::function<void(std::string_view key, T& kept, T other)> merge{};
+
+  /// The object has become active on this member, also by emplace(). For each key, `arrived` and
+  /// `departed` alternate, and run under its lock. They must not change what `save` returns.
+  std::function<void(std::string_view key, T& object)> arrived{};
+  /// The object is no longer active on this member. The map's destructor doesn't call this.
+  departure_function<T> departed{};
 };
 
 /// The result of handoff_map::stats(). The counts are since construction.
@@ -77,7 +106,11 @@ struct handoff_map_stats {
   std::uint64_t received = 0;  ///< The objects that have arrived from other members.
   /// The objects that this member has had to drop. Nobody can count those of a crashed member.
   std::uint64_t lost = 0;
+  std::size_t unprotected = 0;  ///< The keys here that have no backup, unless `backups` is 0.
 };
+
+template <class T>
+class handoff_map;
 
 /// Exclusive access to one key's object, which may be absent. Every change stays when the lock
 /// ends. A lock can move between threads, be held across `co_await`, and outlive its map and the
@@ -86,12 +119,15 @@ struct handoff_map_stats {
 /// **Hold it briefly.** The key's ring segment can't move meanwhile, so after a change of its
 /// owner, all keys of that segment wait.
 ///
-/// After unlock() or a move, has_value() is false, and the other accessors abort.
+/// After unlock(), commit() or a move, has_value() is false, and the other accessors abort.
 template <class T>
 class [[nodiscard]] handoff_lock {
  public:
   /// Locks nothing.
   handoff_lock() = default;
+
+  /// False after unlock(), commit() or a move.
+  bool is_locked() const noexcept { return entry_ != nullptr; }
 
   /// Whether the object is present.
   bool has_value() const noexcept { return entry_ && entry_->object; }
@@ -99,34 +135,68 @@ class [[nodiscard]] handoff_lock {
   /// Constructs the object, in place of the current one.
   template <class... Arguments>
   T& emplace(Arguments&&... arguments) {
+    locked().parent->clear(locked());
     return locked().object.emplace(std::forward<Arguments>(arguments)...);
   }
 
   /// Removes the object, if any. The key stays locked.
-  void erase() noexcept { locked().object.reset(); }
+  void erase() noexcept { locked().parent->erase(locked()); }
 
   /// The object, which you may use until the lock ends. Throws std::bad_optional_access if it is
   /// absent.
-  T& value() const { return locked().object.value(); }
+  T& value() const {
+    T& object = locked().object.value();
+    entry_->parent->touch(*entry_);
+    return object;
+  }
   /// The same as value().
   T& operator*() const { return value(); }
   /// Accesses a member of value().
   T* operator->() const { return std::addressof(value()); }
+  /// The object, or null. If a lock only peeks, its end needn't call `save` to look for a change.
+  const T* peek() const noexcept { return locked().object ? std::addressof(*entry_->object) : nullptr; }
 
   /// The object, or its absence, reflects every lock of this key within this time, on any member.
-  /// It restarts when the cluster starts, and whenever an object of the key's ring segment may have
-  /// been lost. It can't show the other side of a partition that hasn't healed.
+  /// It restarts when the cluster starts, and whenever a change in the key's ring segment may have
+  /// been lost. It is 0 while all peers seem to have failed. Otherwise it can't show the other side
+  /// of a partition that hasn't healed.
   std::chrono::milliseconds intact_for() const noexcept {
     return locked().parent->intact_for(locked());
   }
 
-  /// Ends the lock, as the destructor does.
+  /// Ends the lock, as the destructor does. If it came from the blocking form of lock(), and has
+  /// changed the object, this waits up to `backup_wait` for the backup.
   void unlock() noexcept { entry_.reset(); }
+
+  /// Ends the lock, and waits until the backup has the object as this lock has left it. With
+  /// `backups = 0`, it succeeds without waiting. After an error, the change may or may not remain.
+  ///
+  /// Errors: no_backup if no other member can keep one; timed_out; keys_lost if `save` has failed,
+  /// or another member has taken the key over; would_deadlock on the map's thread; stopped.
+  result<> commit(std::chrono::milliseconds timeout = default_timeout) {
+    return table::commit_and_wait(take(), timeout);
+  }
+
+  /// The callback form. <lifering/asio.hpp> has async_commit(). `done` may be move-only, and is
+  /// called exactly once: inside this call, on the map's thread, or on the thread that destroys the
+  /// map. It must not block, and an exception from it terminates the process.
+  template <std::invocable<result<>> Callback>
+  void commit(std::chrono::milliseconds timeout, Callback done) {
+    auto call = [kept = std::make_shared<Callback>(std::move(done))](result<> outcome) {
+      state_detail::call_unnested(std::move(*kept), std::move(outcome));
+    };
+    table::commit_and_call(take(), timeout, std::move(call));
+  }
+  template <std::invocable<result<>> Callback>
+  void commit(Callback done) {
+    commit(default_timeout, std::move(done));
+  }
 
  private:
   using table = handoff_detail::table<T>;
   using entry = typename table::entry;
   friend table;
+  friend handoff_map<T>;
 
   struct unlocker {
     void operator()(entry* held) const noexcept { table::unlock(*held); }
@@ -136,8 +206,13 @@ class [[nodiscard]] handoff_lock {
 
   entry& locked() const noexcept {
     if (!entry_)
-      state_detail::abort_with("lifering: a handoff_lock was used after unlock() or a move\n");
+      state_detail::abort_with("lifering: a handoff_lock was used after unlock(), commit() or a move\n");
     return *entry_;
+  }
+
+  entry& take() noexcept {
+    static_cast<void>(locked());
+    return *entry_.release();
   }
 
   std::unique_ptr<entry, unlocker> entry_;
@@ -179,13 +254,17 @@ class handoff_map {
   /// unlocked.
   ///
   /// Errors: not_owner, after which you route the request again; map_full if the key is new;
-  /// timed_out; busy if `max_waiters` is reached; empty_key; stopped.
+  /// unreachable while this member is isolated; timed_out; busy if `max_waiters` is reached;
+  /// empty_key; stopped.
   result<handoff_lock<T>> lock(std::string_view key,
                                std::chrono::milliseconds timeout = default_timeout) {
-    return table_->lock_and_wait(key, timeout);
+    result<handoff_lock<T>> held = table_->lock_and_wait(key, timeout);
+    if (held) held->entry_->is_blocking = true;
+    return held;
   }
 
   /// The callback form, which has no timeout. <lifering/asio.hpp> has async_lock(), which does.
+  /// The end of such a lock never waits for the backup, so call commit() before you respond.
   ///
   /// `done` may be move-only, and is called exactly once: inside this call, on the map's thread, or
   /// on the thread that unlocks the key, cancels the request or destroys the map. It must not
@@ -193,6 +272,27 @@ class handoff_map {
   template <std::invocable<result<handoff_lock<T>>> Callback>
   pending_lock lock(std::string_view key, Callback done) {
     return table_->lock_and_call(key, std::move(done));
+  }
+
+  /// Calls `visit(key, object)` for each object that is active on this member, in no order, under
+  /// that key's lock. The visit doesn't delay its expiry. An object that arrives or departs
+  /// meanwhile may be omitted. Takes linear time.
+  ///
+  /// Stops with an error of lock() if a key stays locked for `timeout`, so hold no lock yourself.
+  template <std::invocable<std::string_view, const T&> Visit>
+  result<> for_each(Visit visit, std::chrono::milliseconds timeout = default_timeout) {
+    result<> outcome;
+    table_->for_each_key([&](const std::string& key) {
+      const result<handoff_lock<T>> held = table_->lock_and_wait(key, timeout);
+      if (held) {
+        held->entry_->is_visit = true;
+        if (held->has_value()) visit(std::string_view(key), *held->peek());
+      } else if (held.error() != errc::not_owner && held.error() != errc::map_full) {
+        outcome = failure(held.error(), held.message());
+      }
+      return static_cast<bool>(outcome);
+    });
+    return outcome;
   }
 
   /// The same figures are in the member's metrics. Takes constant time.

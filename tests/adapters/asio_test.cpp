@@ -224,7 +224,7 @@ TEST_CASE("an operation that throws leaves no work on the executor", "[async]") 
   CHECK(loop.stopped());
 }
 
-TEST_CASE("async_lock() locks a key of a handoff_map", "[asio]") {
+TEST_CASE("async_lock() and async_commit() work with a handoff_map", "[asio]") {
   lifering::testing::network network;
   lifering::options options = network.options("a");
   options.protocol.tolerated_outage = 1min;  // A slow machine must not look like a pause.
@@ -239,7 +239,10 @@ TEST_CASE("async_lock() locks a key of a handoff_map", "[asio]") {
   auto next = lifering::async_lock(map, "key", asio::use_future);
   held.emplace(7);
   held.unlock();
-  CHECK(**next.get() == 7);
+  held = next.get().or_throw();
+  CHECK(*held == 7);
+  CHECK(lifering::async_commit(held, asio::use_future).get().error() == errc::no_backup);
+  CHECK(map.lock("key", 0ms));
 }
 
 TEST_CASE("async_lock() waits until the key is free, the timeout passes or the map is destroyed",

@@ -1141,6 +1141,18 @@ TEST_CASE("grpc_dispatch() executes each call once on its key's object, while th
   CHECK(all.a.call("Write", "").status.error_code() == grpc::INVALID_ARGUMENT);
 }
 
+TEST_CASE("grpc_dispatch() responds only when the backup has the change") {
+  three_members all({.kind = GENERATE(api::callback, api::blocking), .has_handoff_map = true});
+  const std::string key = all.key_of({"a"});
+  REQUIRE(all.a.call("Write", key).status.ok());
+  all.network.partition({"a"});
+  auto pending = all.a.begin_call("Write", key);
+  CHECK(pending.wait_for(300ms) == std::future_status::timeout);
+  all.network.heal();
+  const reply ended = pending.get();
+  CHECK((ended.response.text() == "2" || ended.status.error_code() == grpc::DEADLINE_EXCEEDED));
+}
+
 TEST_CASE("grpc_dispatch() gives up on a key that stays locked") {
   three_members all({.router = {.routing_timeout = 300ms}, .has_handoff_map = true});
   const std::string key = all.key_of({"a"});

@@ -57,7 +57,15 @@ class locking_call final : public Call {
   void execute(handoff_lock<T> held) {
     if (this->target().incoming.IsCancelled()) return this->fail(grpc::Status::CANCELLED);
     const grpc::Status status = handler_(held);
-    held.unlock();
+    if (!held.is_locked()) return respond(status);
+    held.commit([this, status](const result<>& safe) {
+      if (safe || safe.error() == errc::no_backup) return respond(status);
+      // The handler has run, so this must not be UNAVAILABLE, which clients retry.
+      respond({safe.error() == errc::timed_out ? grpc::DEADLINE_EXCEEDED : grpc::UNKNOWN, safe.message()});
+    });
+  }
+
+  void respond(const grpc::Status& status) {
     if (this->hops() > 0) this->target().incoming.AddTrailingMetadata(served_trailer, "1");
     this->report_served_by(this->target().pool.members().name());
     this->finish(status);
@@ -75,6 +83,9 @@ class locking_call final : public Call {
 /// That member calls `grpc::Status handler(handoff_lock<T>&)` once, possibly after your method has
 /// returned, so capture its arguments by value. The handler must neither block nor throw. A full
 /// map yields RESOURCE_EXHAUSTED.
+///
+/// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
+/// fails, the status is DEADLINE_EXCEEDED or UNKNOWN.
 template <class T, class Request, class Response, class Handler>
 [[nodiscard]] grpc::ServerUnaryReactor* grpc_dispatch(
     grpc_router& router, handoff_map<T>& map, grpc::CallbackServerContext* context,

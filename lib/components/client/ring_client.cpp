@@ -36,6 +36,14 @@ using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
 namespace client_detail {
+
+struct http_server {
+  std::string name;  ///< `IP:PORT`, or the path of a Unix socket.
+  http_client::destination to;
+
+  friend bool operator==(const http_server&, const http_server&) = default;
+};
+
 namespace {
 
 /// The least time between two requests, so that a faulty server can't make the client spin.
@@ -51,13 +59,6 @@ constexpr int retry_timeout_divisor = 4;
 /// The largest ring table has 2^22 segments with a two-byte owner each, which is 8 MiB. The other
 /// 8 MiB leave room for the list of members.
 constexpr std::size_t max_response_bytes = 16 << 20;
-
-struct http_server {
-  std::string name;  ///< `IP:PORT`, or the path of a Unix socket.
-  http_client::destination to;
-
-  friend bool operator==(const http_server&, const http_server&) = default;
-};
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::max_path;

@@ -43,7 +43,9 @@ struct health_report {
   member_names below_quorum;  ///< The members that don't serve because they lack their quorum.
   /// The members that would lose their quorum if one more member stopped.
   member_names at_quorum;
-  /// The members that can't stop without taking another one below its quorum.
+  /// The members whose handoff maps would be full if one more member stopped.
+  member_names lacking_room;
+  /// The members that can't stop without taking another one below its quorum, or filling it.
   member_names indispensable;
   std::vector<std::string> advice;  ///< Suggestions for the operator. They are not faults.
   /// What needs attention but is no fault, such as the members' own warnings. May be empty.
@@ -61,7 +63,7 @@ health_report evaluate_health(cluster& local, const health_query_result& results
                               absence_rule counted = absence_rule::recently_failed);
 
 /// What happens if the member `name` stops, as a clause. Empty unless it is indispensable.
-std::string quorum_warning(const health_report& health, const std::string& name);
+std::string warning_before_stop(const health_report& health, const std::string& name);
 
 /// What the operator of an isolated member should do, in sentences without the final period.
 std::string advice_when_isolated(const std::string& own_name, const member_list& members);

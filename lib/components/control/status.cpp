@@ -63,7 +63,7 @@ void warn_of_outage(context& shared, const member& stopping, json& body) {
   // An unresponsive member must not delay the change for long. We then use the earlier responses.
   constexpr std::chrono::milliseconds max_wait{500};
   const health_report health = shared.health.latest_report(health_monitor::scope::sample, max_wait);
-  const std::string warning = quorum_warning(health, stopping.name);
+  const std::string warning = warning_before_stop(health, stopping.name);
   if (warning.empty()) return;
   const std::string earlier = body.value("warning", "");
   body["warning"] = earlier + (earlier.empty() ? "" : "; ") + warning;
@@ -88,6 +88,7 @@ response get_status(context& shared, const request& req) {
   body["unheard"] = health.unheard;
   body["lost"] = health.lost;
   body["below_quorum"] = health.below_quorum;
+  body["lacking_room"] = health.lacking_room;
   body["indispensable"] = health.indispensable;
   for (const auto& [name, condition] : results->conditions) {
     if (!condition.component_reports.empty() && health.members.find(name))

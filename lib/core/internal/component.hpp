@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/metrics.hpp>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -15,6 +16,10 @@
 #include "internal/diagnostics.hpp"
 
 namespace lifering {
+
+namespace net {
+class lent_stream;
+}  // namespace net
 
 /// The result of a component's own health check, from best to worst.
 enum class component_health : std::uint8_t { good, unknown, bad };
@@ -53,6 +58,9 @@ struct component_report {
   /// The component leaves this member's keys to other members, as after repeated crashes. The
   /// member then looks idle, but its balancer must accept no tenants.
   bool declines_keys = false;
+
+  /// The component would be full if it had to take its share of another member's keys.
+  bool lacks_room = false;
 };
 
 /// One key that a component holds on this member, as `lifering held` shows it.
@@ -116,6 +124,10 @@ class LIFERING_API component {
   /// member's own name when its peers may have taken its keys. Unlike an event, this never waits
   /// for the application's listeners. Must not block or throw.
   virtual void on_failure(std::string_view /*name*/) {}
+
+  /// Called on the protocol's thread when a peer has dialed with this tag; see host::dial(). Returns
+  /// whether the component takes the stream. Must not block or throw.
+  virtual bool on_stream(std::uint64_t /*tag*/, const std::shared_ptr<net::lent_stream>& /*accepted*/) { return false; }
 
   /// Appends the component's metrics, for monitor::stats().
   virtual void add_metrics(std::vector<metric>& /*all*/) {}

@@ -49,6 +49,7 @@ struct member_condition {
   bool is_below_quorum = false;      ///< It doesn't serve, because it lacks that quorum.
   bool accepts_unencrypted = false;  ///< It has an encryption key, but not the mode `require`.
   bool overrides_quorum = false;     ///< It was uncordoned, and has not met its quorum since.
+  bool lacks_room = false;           ///< See component_report::lacks_room.
 
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
   static constexpr std::chrono::seconds max_call_time{3};  ///< See `is_stalled`.

@@ -105,6 +105,9 @@ class LIFERING_API host {
   /// member has left or stopped.
   result<std::size_t> max_query_size() const;
 
+  /// Begins to connect to a peer's gossip port. Write the preamble first; see net/lent_stream.hpp.
+  std::shared_ptr<net::lent_stream> dial(const endpoint& to) const;
+
   // The component's thread, unless it has its own event loop.
 
   /// Runs base::mailbox::run() on a new thread. If `advance` can cause a call of stop(), it must

@@ -6,7 +6,7 @@ set(lookups dns/name_lookup.cpp dns/queries.cpp dns/seed.cpp)
 
 lifering_layer(net
   SOURCES
-    ${carriers} advertise.cpp datagram_pool.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp tcp_transport.cpp
+    ${carriers} advertise.cpp datagram_pool.cpp driver.cpp lent_stream.cpp own_address.cpp stream.cpp stream_set.cpp tcp_transport.cpp
     ${lookups} dns/resolver.cpp
   USES base swim wire
   LINKS lifering::cares Threads::Threads)

@@ -57,6 +57,9 @@ class connection {
   /// After a failed read or write, and before close(): see transport_stream::rejection().
   virtual std::string rejection() const { return {}; }
 
+  /// Gives up the connection's socket, or returns -1 if it has none. No operation may be pending.
+  virtual int release_socket() { return -1; }
+
   /// Closes our direction only. The peer reads the bytes written so far, and then the end of the
   /// stream.
   virtual void end_sending() = 0;

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/check.hpp"
+#include "net/lent_stream.hpp"
 #include "net/stream_set.hpp"
 
 namespace lifering::net {
@@ -73,7 +74,7 @@ void stream::read_completed(std::error_code error, std::size_t size) {
   if (phase_ == phase::ended) return;
   set_.count_.bytes_received += size;
   has_received_data_ = has_received_data_ || size > 0;
-  if (!error && !is_released_) deliver_frames(size);
+  if (!error && !is_released_) receive({read_buffer_.data(), size});
   if (phase_ == phase::ended) return;
   if (!error) {
     resize_read_buffer(size);
@@ -97,8 +98,22 @@ void stream::resize_read_buffer(std::size_t last_read) {
     read_buffer_ = std::vector<std::uint8_t>(wanted);
 }
 
-void stream::deliver_frames(std::size_t size) {
-  reader_.feed({read_buffer_.data(), size});
+void stream::receive(std::span<const std::uint8_t> bytes) {
+  if (!opening_) return deliver_frames(bytes);
+  opening_->append_range(bytes);
+  const bool is_preamble = lent_stream::magic.starts_with(opening_->substr(0, lent_stream::magic.size()));
+  if (is_preamble && opening_->size() < lent_stream::preamble_size) return;
+  const std::string all = *std::exchange(opening_, std::nullopt);
+  if (!is_preamble) return deliver_frames({reinterpret_cast<const std::uint8_t*>(all.data()), all.size()});
+  std::unique_ptr<connection> taken = std::move(connection_);
+  abort();
+  set_.handler_.stream_ended(id_, {});
+  set_.handler_.preamble_received(std::move(taken), all);
+  set_.handler_.batch_ended();
+}
+
+void stream::deliver_frames(std::span<const std::uint8_t> bytes) {
+  reader_.feed(bytes);
   const auto handler_is_listening = [this] { return phase_ != phase::ended && !is_released_; };
   while (handler_is_listening()) {
     const auto frame = reader_.next(set_.handler_.max_frame(*this));

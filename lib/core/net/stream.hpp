@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string>
 #include <system_error>
 #include <vector>
 
@@ -90,8 +91,10 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   void connected(std::error_code error) override;
   void read_completed(std::error_code error, std::size_t size) override;
-  /// Feeds `size` newly read bytes to the frame reader, and passes complete frames to the handler.
-  void deliver_frames(std::size_t size);
+  /// Delivers these newly read bytes, unless the stream may begin with a lent_stream's preamble.
+  void receive(std::span<const std::uint8_t> bytes);
+  /// Feeds the bytes to the frame reader, and passes complete frames to the handler.
+  void deliver_frames(std::span<const std::uint8_t> bytes);
   void resize_read_buffer(std::size_t last_read);
   void write_completed(std::error_code error, std::size_t size) override;
   /// Counts `bytes` against the limit for all streams' send queues. If that would exceed the limit,
@@ -107,7 +110,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   stream_set& set_;
   const swim::stream_id id_;
   const endpoint peer_;
-  const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
+  std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   std::optional<endpoint> datagram_source_;
   bool is_kept_ = false;
@@ -127,6 +130,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   static constexpr std::size_t max_read = 64 << 10;
   std::vector<std::uint8_t> read_buffer_ = std::vector<std::uint8_t>(min_read);
   wire::frame_reader reader_;
+  /// An accepted stream's first bytes, for as long as they may be a preamble.
+  std::optional<std::string> opening_ = swim::is_accepted(id_) ? std::optional<std::string>("") : std::nullopt;
   wire::stream_handshake handshake_{!swim::is_accepted(id_)};
   // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;

@@ -39,6 +39,8 @@ bool is_observer(const json& member) {
 std::string reason_to_keep_running(const json& status, const std::string& name) {
   const auto indispensable = status.value("indispensable", string_list());
   if (std::ranges::count(indispensable, name) == 0) return "";
+  if (status.contains("lacking_room") && !status.at("lacking_room").empty())
+    return "restarting " + name + " fills the handoff maps of other members, so that they reject new keys";
   return "restarting " + name +
          " takes other members below their quorum, so that they stop serving";
 }

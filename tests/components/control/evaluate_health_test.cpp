@@ -4,6 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "control/health_report.hpp"
+#include "internal/internal_services.hpp"
 #include "support/assertions/catch.hpp"
 
 namespace evaluate_health_test {

@@ -1,10 +1,10 @@
 # handoff_map: its protocol in a simulator, the public class on an in-memory network, and the example's processes.
 
-lifering_test(handoff_map SOURCES map_test.cpp LINKS lifering::testing lifering::lifering WAITS)
+lifering_test(handoff_map SOURCES backup_test.cpp map_test.cpp notices_test.cpp LINKS lifering::testing lifering::lifering WAITS)
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(handoff_machine
-    SOURCES machine_test.cpp random_runs_test.cpp simulator.cpp
+    SOURCES keeper_test.cpp legacy_test.cpp machine_test.cpp merge_test.cpp random_runs_test.cpp simulator.cpp
     LAYERS base ring handoff_machine
     OPTIMIZED)
 endif()
@@ -20,7 +20,7 @@ lifering_add_test(handoff_machine.rules
 add_dependencies(release_tests lifering)
 
 if(TARGET rate_limiter AND TARGET lifering-cli)
-  foreach(case IN ITEMS rolling_restart pause blocked_tcp lossy_drain changed_window)
+  foreach(case IN ITEMS rolling_restart crash pause blocked_tcp lossy_drain changed_window)
     lifering_add_test(rate_limiter.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/rate_limiter_test.py $<TARGET_FILE:rate_limiter> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")

@@ -1,111 +1,14 @@
 // handoff_map on real members. Its Asio and gRPC forms are tested in tests/adapters.
 #include <atomic>
 #include <future>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/handoff_map.hpp>
-#include <lifering/testing.hpp>
-#include <list>
-#include <thread>
 
 #include "internal/member_diagnostics.hpp"
-#include "support/assertions/catch.hpp"
-#include "support/assertions/eventually.hpp"
+#include "members.hpp"
 #include "support/assertions/sanitized.hpp"
 #include "support/assertions/thrown_by.hpp"
-#include "support/members/log_recorder.hpp"
 
 namespace lifering_test::handoff::real_members {
 namespace {
-
-using namespace std::chrono_literals;
-using Catch::Matchers::ContainsSubstring;
-using lifering::errc;
-using lifering::handoff_map_options;
-using std::chrono::steady_clock;
-using text_map = lifering::handoff_map<std::string>;
-using text_lock = lifering::handoff_lock<std::string>;
-
-constexpr auto patience = 60s;
-
-const lifering::handoff_functions<std::string> as_text{
-    .save =
-        [](const std::string& object) {
-          return object == "unsavable" ? throw std::runtime_error("save failed") : object;
-        },
-    .restore =
-        [](std::string_view bytes) {
-          return bytes == "unrestorable" ? throw std::runtime_error("restore failed")
-                                         : std::string(bytes);
-        }};
-
-std::string key_of(int number) {
-  return "key-" + std::to_string(number);
-}
-
-struct node {
-  node(lifering::options options, const handoff_map_options& settings)
-      : cluster(std::move(options)) {
-    if (!settings.name.empty()) map.emplace(cluster, settings, as_text);
-    cluster.start().or_throw();
-  }
-
-  lifering::cluster cluster;
-  std::optional<text_map> map;
-};
-
-struct members {
-  lifering::options options_of(const std::string& name) {
-    lifering::options options = network.options(name);
-    options.protocol.tolerated_outage = tolerated_outage;
-    options.placement.segment_bits = segment_bits;
-    options.level = lifering::log_level::warning;
-    options.log = log.sink();
-    return options;
-  }
-
-  node& add(const std::string& name, const handoff_map_options& settings = {.name = "texts"}) {
-    lifering::options options = options_of(name);
-    if (!settings.service.empty()) options.services = {{settings.service, "address"}};
-    return nodes.emplace_back(std::move(options), settings);
-  }
-
-  void await_ring(std::initializer_list<node*> group) const {
-    for (node* each : group)
-      REQUIRE(eventually([&] { return each->cluster.ring().size() == group.size(); }));
-  }
-
-  /// Locks the key on whichever of these members has it.
-  static text_lock lock(const std::vector<node*>& group, const std::string& key) {
-    for (const auto end = steady_clock::now() + patience; steady_clock::now() < end;) {
-      for (node* each : group) {
-        auto held = each->map->lock(key, patience);
-        if (held.error() != errc::not_owner) return std::move(held).or_throw();
-      }
-      std::this_thread::sleep_for(1ms);
-    }
-    throw std::runtime_error("no member has " + key);
-  }
-
-  static void fill(const std::vector<node*>& group, int keys, const std::string& value) {
-    for (int i = 0; i < keys; ++i)
-      lock(group, key_of(i)).emplace(value);
-  }
-
-  static int count(const std::vector<node*>& group, int keys, const std::string& value) {
-    int found = 0;
-    for (int i = 0; i < keys; ++i) {
-      const text_lock held = lock(group, key_of(i));
-      found += held.has_value() && *held == value ? 1 : 0;
-    }
-    return found;
-  }
-
-  std::chrono::milliseconds tolerated_outage = 1min;  ///< A busy machine must not cause a failure.
-  unsigned segment_bits = 8;
-  log_recorder log;
-  lifering::testing::network network;
-  std::list<node> nodes;
-};
 
 TEST_CASE("an object stays until it is erased") {
   members all;
@@ -159,6 +62,7 @@ TEST_CASE("a handoff map rejects invalid options, a second of its name, and othe
   CHECK(error_of(member, {}) == errc::invalid_option);
   CHECK(error_of(member, {.name = "other", .capacity = 0}) == errc::invalid_option);
   CHECK(error_of(member, {.name = "other", .idle_time = 0s}) == errc::invalid_option);
+  CHECK(error_of(member, {.name = "other", .backups = 2}) == errc::invalid_option);
   CHECK(error_of(member, {.name = "other"}, {.save = as_text.save}) == errc::invalid_option);
   CHECK(error_of(member, {.name = "texts"}) == errc::name_in_use);
   lifering::options fine = all.network.options("b");
@@ -180,6 +84,17 @@ TEST_CASE("a full map rejects new keys, but accepts the objects of other members
   b.map->lock("new")->emplace();
   CHECK(b.map->lock("another").error() == errc::map_full);
   CHECK(eventually([&] { return lifering::member_diagnostics(b.cluster).condition().has_warning; }));
+}
+
+TEST_CASE("a member reports that it would be full if its peer stopped") {
+  members all;
+  node& a = all.add("a", {.name = "texts", .capacity = 100});
+  node& b = all.add("b", {.name = "texts", .capacity = 1000});
+  all.await_ring({&a, &b});
+  members::fill({&a, &b}, 150, "value");
+  CHECK(eventually([&] { return lifering::member_diagnostics(a.cluster).condition().lacks_room; }));
+  CHECK(a.metric("handoff_spare_capacity") == 100 - 2 * a.metric("handoff_entries"));
+  CHECK_FALSE(lifering::member_diagnostics(b.cluster).condition().lacks_room);
 }
 
 TEST_CASE("an idle object is removed, but not while it is locked") {
@@ -311,17 +226,18 @@ TEST_CASE("a drain or a leave says how many objects had nowhere to go") {
   }
 }
 
-TEST_CASE("a crash loses only that member's objects, and only their keys report it") {
+TEST_CASE("without backups, a crash loses only that member's objects, and only their keys report it") {
   members all;
-  node& a = all.add("a");
-  node& b = all.add("b");
-  all.await_ring({&a, &b});
-  members::fill({&a, &b}, 100, "value");
+  node& a = all.add("a", {.name = "texts", .backups = 0});
+  node& b = all.add("b", {.name = "texts", .backups = 0});
+  node& c = all.add("c", {.name = "texts", .backups = 0});
+  all.await_ring({&a, &b, &c});
+  members::fill({&a, &b, &c}, 100, "value");
   std::this_thread::sleep_for(300ms);
   const auto crashed = steady_clock::now();
   b.cluster.stop();
   for (int i = 0; i < 100; ++i) {
-    const text_lock held = members::lock({&a}, key_of(i));
+    const text_lock held = members::lock({&a, &c}, key_of(i));
     const auto intact = held.intact_for();
     CHECK(held.has_value() == (intact > steady_clock::now() - crashed + 10ms));
   }
@@ -336,15 +252,17 @@ TEST_CASE("the larger side's objects remain when a partition heals, and the loss
   const auto everybody = {larger[0], larger[1], larger[2], smaller[0], smaller[1]};
   all.await_ring(everybody);
   members::fill(everybody, 200, "before");
-  std::this_thread::sleep_for(1s);
+  members::await_backups(everybody, 200);
   all.network.partition({"d", "e"});
   all.await_ring({larger[0], larger[1], larger[2]});
   all.await_ring({smaller[0], smaller[1]});
   members::fill(larger, 200, "larger");
   members::fill(smaller, 200, "smaller");
+  members::await_backups(larger, 200);
   const auto healed = steady_clock::now();
   all.network.heal();
   all.await_ring(everybody);
+  members::await_backups(everybody, 200);
   CHECK(members::count(everybody, 200, "larger") == 200);
   for (int i = 0; i < 200; ++i) {
     const auto intact = members::lock(everybody, key_of(i)).intact_for();

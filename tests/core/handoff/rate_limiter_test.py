@@ -45,8 +45,11 @@ class Member:
     def wait_until_ready(self):
         eventually(lambda: request(self.host.ip, 7947, "GET", "/ready")[0] == 200, self.log.read_text)
 
+    def metrics(self):
+        return request(self.host.ip, 7947, "GET", "/metrics")[1]
+
     def wait_for_ring(self, size):
-        eventually(lambda: f"\nlifering_ring_nodes {size}\n" in request(self.host.ip, 7947, "GET", "/metrics")[1], self.log.read_text)
+        eventually(lambda: f"\nlifering_ring_nodes {size}\n" in self.metrics(), self.log.read_text)
 
     def take(self, tenant):
         """Returns the tenant's count, or None after an error."""
@@ -92,6 +95,17 @@ def rolling_restart():
     assert all(members[0].take(tenant) == counts[tenant] + 1 for tenant in TENANTS)
 
 
+def crash():
+    """No tenant gets a request back when a member is killed, nor when the next one is as soon as the cluster is healthy again."""
+    members = start_cluster(3)
+    for count in 1, 2, 3:
+        assert {members[0].take(tenant) for tenant in TENANTS} == {count}
+        if len(members) > 1:
+            eventually(lambda: all('handoff_segments_unprotected{map="usage"} 0' in each.metrics() for each in members))
+            members.pop().process.kill()
+            members[0].wait_for_ring(len(members))
+
+
 def pause():
     """A member that was paused never serves its old counts, even for the requests that have waited at its port."""
     members = start_cluster(3)
@@ -100,22 +114,20 @@ def pause():
     freeze(members[2].process, True)
     for each in members[:2]:
         each.wait_for_ring(2)
-    counts = {tenant: members[0].take(tenant) for tenant in TENANTS}
-    restarted = [tenant for tenant in TENANTS if counts[tenant] == 1][:20]
-    assert restarted and set(counts.values()) == {1, 4}, counts
+    assert {members[0].take(tenant) for tenant in TENANTS} == {4}
     found = {}
-    clients = [threading.Thread(target=lambda of=tenant: found.update({of: members[2].take(of)})) for tenant in restarted]
+    clients = [threading.Thread(target=lambda of=tenant: found.update({of: members[2].take(of)})) for tenant in TENANTS[:30]]
     for each in clients:
         each.start()
     time.sleep(0.5)
     freeze(members[2].process, False)
     for each in clients:
         each.join()
-    assert set(found.values()) == {2}, found
+    assert set(found.values()) == {5}, found
 
 
 def blocked_tcp():
-    """If the objects can't reach their new owner, it serves their keys within 25 s, and the old one logs the loss."""
+    """If the objects can't reach their new owner, it serves their keys from the backups within 25 s."""
     members = start_cluster(2)
     assert {members[0].take(tenant) for tenant in TENANTS} == {1}
     newcomer = Member(3)
@@ -126,16 +138,15 @@ def blocked_tcp():
         each.wait_for_ring(3)
     counts = [eventually(lambda of=tenant: members[1].take(of)) for tenant in TENANTS]
     assert time.monotonic() - began < 25
-    expected = f"lost {counts.count(1)} objects for \"m3\""
-    eventually(lambda: expected in members[0].log.read_text(), lambda: f"{expected} is not in {members[0].log.read_text()}")
+    assert set(counts) == {2}, counts
 
 
 def changed_window():
     """A tenant that keeps calling gets its requests through again after its count has moved to a member with another window."""
-    previous = Member(1).start(LIMIT="1", WINDOW="2")
+    previous = Member(1).start(LIMIT="1", WINDOW="2", LIFERING_SEEDS="10.9.0.1", LIFERING_QUORUM="1")
     previous.wait_until_ready()
     for number, window in (2, "3"), (3, "1"):
-        member = Member(number).start(LIMIT="1", WINDOW=window)
+        member = Member(number).start(LIMIT="1", WINDOW=window, LIFERING_SEEDS=previous.host.ip, LIFERING_QUORUM="1")
         eventually(lambda: request(previous.host.ip, 8080, "POST", "/take", "acme")[0] == 429)
         member.wait_for_ring(2)
         previous.process.terminate()

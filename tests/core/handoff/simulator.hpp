@@ -1,8 +1,9 @@
 // Runs the real handoff machines in virtual time. Members learn of each other's changes late and in
-// any order, and their queries are delayed, repeated and lost.
+// any order, their queries are delayed, repeated and lost, and their connections stall and break.
 #pragma once
 
 #include <array>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -17,7 +18,6 @@
 
 namespace lifering_test::handoff {
 
-namespace detail = lifering::handoff_detail;
 using detail::instant;
 using lifering::member_phase;
 using std::chrono::milliseconds;
@@ -39,21 +39,26 @@ class simulator {
     auto operator<=>(const record&) const = default;
   };
 
+  struct connection;
+
   struct process {
-    process(simulator& world, std::size_t at);
+    process(simulator& world, std::size_t at, bool keeps_backups);
 
     const std::size_t slot;
     /// Each host's clock has another origin.
     const milliseconds clock_offset;
-    memory_store store{segments};
+    const milliseconds wall_error;
+    const bool has_backups;
+    memory_store store{segments, has_backups};
     detail::machine machine;
     bool has_map = true;
     bool is_leaving = false;
 
     std::array<record, slots> known{};
     std::array<instant, slots> heard_at{};
+    std::vector<std::size_t> suspects{};
     bool is_isolated = false;
-    std::uint64_t last_accusation = 0;
+    std::map<std::uint64_t, std::shared_ptr<connection>> connections{};
 
     instant wakes_at = instant::max();
     instant paused_until{};
@@ -62,6 +67,15 @@ class simulator {
     int recent_losses = 0;
   };
   using member = std::shared_ptr<process>;
+
+  /// Index 0 is the dialer's end, and the frames that travel to it.
+  struct connection {
+    std::array<std::weak_ptr<process>, 2> ends;
+    std::array<std::size_t, 2> slot;
+    std::array<std::uint64_t, 2> id;
+    std::uint64_t tag;
+    std::array<std::deque<std::optional<std::string>>, 2> frames{};  ///< An empty one is the end.
+  };
 
   explicit simulator(std::uint64_t seed);
 
@@ -72,25 +86,28 @@ class simulator {
   void crash(std::size_t slot);
   /// The peers wrongly hear that this member has failed.
   void report_failed(std::size_t slot);
+  /// Resets one of this member's connections, and drops its frames.
+  void break_connection(std::size_t slot);
   void after(milliseconds delay, std::function<void()> event);
 
   void run_for(milliseconds time);
-  /// Throws unless all members agree, and each segment is open at its owner, within `limit`.
+  /// Throws unless all members agree, each segment is open at its owner, and has one backup if it can, within `limit`.
   void settle(milliseconds limit);
-  /// Locks the key on that member, if it may.
-  void request(process& at, std::size_t key);
-  void request_everything();
+  /// Locks the key on that member, if it may, and then reads, changes or erases its object.
+  void request(process& at, std::size_t key, bool must_write = false);
+  void request_everything(bool must_write = false);
 
   milliseconds up_to(milliseconds limit);
   static std::string name_of(std::size_t slot) { return std::to_string(slot); }
+  std::string zone_of(std::size_t slot) const { return zones == 0 ? "" : std::to_string(slot % zones); }
 
   lifering::base::rng random;
   instant now{100'000};
   std::array<member, slots> members;
   history writes;
   bool checks_writes = true;
-  /// Whether the heal must keep what this member writes now.
-  std::function<bool(const process&)> prevails = [](const process&) { return false; };
+  std::size_t zones = 0;
+  std::function<bool()> has_backups = [] { return true; };  ///< For each new member.
 
   template <class Value>
   using by_link = std::array<std::array<Value, slots>, slots>;
@@ -100,6 +117,9 @@ class simulator {
 
   std::uint64_t lost_in_leaves = 0;
   std::uint64_t segments_created = 0;
+  std::uint64_t segments_promoted = 0;
+  std::uint64_t commits = 0;  ///< Those that have succeeded.
+  std::uint64_t failed_commits = 0;
 
  private:
   /// Runs `input` on the member's thread, unless it has ended by then.
@@ -107,6 +127,12 @@ class simulator {
   milliseconds latency();
   void feed(const member& to, const std::function<void(detail::machine&)>& input);
   void send(const member& from, const detail::call& query);
+  void carry_out(const member& from, detail::link_action action);
+  void transmit(const std::shared_ptr<connection>& link, std::size_t to, std::optional<std::string> frame);
+  void deliver(const std::shared_ptr<connection>& link, std::size_t to);
+  void wake(process& sleeper, instant deadline);
+  void end_lock(process& at, std::size_t key, std::size_t version);
+  bool has_all_backups() const;
   void finish_leave(const process& leaver);
 
   bool reaches(std::size_t from, std::size_t to) const;
@@ -119,6 +145,7 @@ class simulator {
   std::multimap<instant, std::function<void()>> events_;
   std::array<record, slots> ended_{};  ///< The last record of each slot's former process.
   std::uint64_t last_epoch_ = 0;
+  std::uint64_t locks_ = 0;
   const milliseconds slowness_;
   const std::uint64_t slow_share_;  ///< One in this many messages is slow.
 };

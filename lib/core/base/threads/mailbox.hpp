@@ -24,17 +24,22 @@ class mailbox {
     const unique_lock lock(mutex_);
     if (is_closed_) return;
     if (task) tasks_.push_back(std::move(task));
-    has_news_ = true;
-    changed_.notify_one();
+    if (!std::exchange(has_news_, true)) interrupt_();
   }
 
   void wake() { post(nullptr); }
 
+  /// For a step that waits by itself, and returns a time that has passed. `interrupt` ends that wait.
+  /// It runs under the mutex, and not after close().
+  void interrupt_with(std::function<void()> interrupt) {
+    const unique_lock lock(mutex_);
+    interrupt_ = std::move(interrupt);
+  }
+
   /// Makes run() return after its current call.
   void close() {
     unique_lock lock(mutex_);
-    is_closed_ = true;
-    changed_.notify_one();
+    if (!std::exchange(is_closed_, true)) interrupt_();
     const auto dropped = std::move(tasks_);
     lock.unlock();
   }
@@ -74,6 +79,7 @@ class mailbox {
   mutable mutex mutex_;
   std::condition_variable changed_;
   std::vector<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
+  std::function<void()> interrupt_ LIFERING_GUARDED_BY(mutex_) = [this] { changed_.notify_one(); };
   bool has_news_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
 };

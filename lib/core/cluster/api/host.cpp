@@ -125,6 +125,12 @@ result<std::size_t> host::max_query_size() const {
   return driver.state().max_query_payload;
 }
 
+std::shared_ptr<net::lent_stream> host::dial(const endpoint& to) const {
+  auto lent = std::make_shared<net::lent_stream>();
+  cluster_driver::of(cluster_).post([lent, to](cluster_driver& driver) { driver.dial(lent, to); });
+  return lent;
+}
+
 void host::start(std::string_view thread_name, base::mailbox::step advance,
                  const base::signal_mask& mask) {
   thread_ = base::start_thread(

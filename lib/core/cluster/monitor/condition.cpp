@@ -44,6 +44,7 @@ member_condition condition_of(const condition_inputs& inputs) {
     condition.is_rebalancing |= !report.available || report.settled_in != inputs.phase;
     condition.is_degraded |= report.degraded;
     condition.has_warning |= report.warning;
+    condition.lacks_room |= report.lacks_room;
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
@@ -87,6 +88,7 @@ std::string member_condition::encode() const {
   out.set_is_below_quorum(is_below_quorum);
   out.set_accepts_unencrypted(accepts_unencrypted);
   out.set_overrides_quorum(overrides_quorum);
+  out.set_lacks_room(lacks_room);
   return out.SerializeAsString();
 }
 
@@ -102,6 +104,7 @@ std::optional<member_condition> member_condition::decode(std::string_view bytes)
   condition.is_below_quorum = in.is_below_quorum();
   condition.accepts_unencrypted = in.accepts_unencrypted();
   condition.overrides_quorum = in.overrides_quorum();
+  condition.lacks_room = in.lacks_room();
   return condition;
 }
 

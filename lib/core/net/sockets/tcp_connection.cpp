@@ -167,6 +167,11 @@ void tcp_connection::tune_for_pool(std::size_t bytes, std::chrono::milliseconds 
                sizeof idle_seconds);
 }
 
+int tcp_connection::release_socket() {
+  std::error_code ignored;
+  return socket_.release(ignored);
+}
+
 void tcp_connection::end_sending() {
   std::error_code ignored;
   socket_.shutdown(io::tcp_socket::shutdown_send, ignored);

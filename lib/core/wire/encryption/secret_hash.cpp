@@ -13,11 +13,11 @@ secret_hash::secret_hash() {
   crypto_shorthash_keygen(secret_.data());
 }
 
-std::size_t secret_hash::operator()(std::string_view key) const noexcept {
+std::uint64_t secret_hash::wide(std::string_view key) const noexcept {
   std::array<std::uint8_t, crypto_shorthash_BYTES> digest{};
   crypto_shorthash(digest.data(), reinterpret_cast<const std::uint8_t*>(key.data()), key.size(),
                    secret_.data());
-  return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(digest));
+  return std::bit_cast<std::uint64_t>(digest);
 }
 
 }  // namespace lifering::detail

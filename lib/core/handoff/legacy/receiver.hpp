@@ -1,4 +1,4 @@
-// Responds to the offers and chunks of peers. It accepts a transfer only if this member owns all of
+// Responds to the offers and chunks of version 0.2. It accepts a transfer only if this member owns all of
 // its segments, and gives a repeated chunk the same verdict.
 #pragma once
 
@@ -7,13 +7,14 @@
 #include <map>
 #include <string>
 
-#include "handoff/holdings.hpp"
+#include "handoff/legacy.pb.h"
+#include "handoff/state/holdings.hpp"
 
 namespace lifering::handoff_detail {
 
-class receiver {
+class legacy_receiver {
  public:
-  receiver(context& shared, holdings& held) : context_(shared), held_(held) {}
+  legacy_receiver(context& shared, holdings& held) : context_(shared), held_(held) {}
 
   pb::Receipt on_offer(const std::string& from, const pb::Offer& offer);
   pb::Receipt on_chunk(const pb::Chunk& chunk);
@@ -26,9 +27,7 @@ class receiver {
     std::string name;
     std::uint64_t epoch;
     instant used_at{};
-    /// Our clock minus the sender's, plus the shortest delay of its messages. A time that we
-    /// convert with it is never too early, so no loss seems older than it is.
-    milliseconds clock_offset = milliseconds::max();
+    peer_clock clock{};
     std::uint64_t transfer = 0;
     std::size_t size = 0;  ///< 0 once the transfer has a verdict.
     std::string bytes{};
@@ -38,6 +37,8 @@ class receiver {
   void note_message(session& from, std::int64_t sent_at) const;
   bool has_room_for(std::uint64_t size) const;
   void decide(session& from);
+  copy convert(pb::Transfer::Segment& arrived, const session& from, std::uint32_t side);
+  bool owns(std::uint32_t segment) const { return segment < held_.size() && held_[segment].is_owned; }
   pb::Receipt with_urgent(pb::Receipt receipt) const;
 
   context& context_;

@@ -1,14 +1,14 @@
-#include "handoff/receiver.hpp"
+#include "handoff/legacy/receiver.hpp"
 
 #include <algorithm>
 #include <utility>
 
 namespace lifering::handoff_detail {
 
-pb::Receipt receiver::on_offer(const std::string& from, const pb::Offer& offer) {
+pb::Receipt legacy_receiver::on_offer(const std::string& from, const pb::Offer& offer) {
   const auto peer = context_.cluster.peers.find(from);
   if (peer == context_.cluster.peers.end() || peer->second.epoch != offer.epoch() ||
-      !held_.owns(offer.segment()))
+      !owns(offer.segment()))
     return {};
   auto found = std::ranges::find_if(sessions_, [&](const auto& each) {
     return each.second.name == from && each.second.epoch == offer.epoch();
@@ -21,7 +21,7 @@ pb::Receipt receiver::on_offer(const std::string& from, const pb::Offer& offer) 
   return with_urgent(std::move(receipt));
 }
 
-pb::Receipt receiver::on_chunk(const pb::Chunk& chunk) {
+pb::Receipt legacy_receiver::on_chunk(const pb::Chunk& chunk) {
   const auto found = sessions_.find(chunk.ticket());
   if (found == sessions_.end() || chunk.transfer() < found->second.transfer) {
     pb::Receipt receipt;
@@ -52,7 +52,7 @@ pb::Receipt receiver::on_chunk(const pb::Chunk& chunk) {
   return with_urgent(from.receipt);
 }
 
-void receiver::advance() {
+void legacy_receiver::advance() {
   for (auto& [ticket, each] : sessions_) {
     if (each.size == 0 || context_.now < each.used_at + max_silence / 2) continue;
     each.size = 0;
@@ -64,37 +64,63 @@ void receiver::advance() {
   });
 }
 
-void receiver::note_message(session& from, std::int64_t sent_at) const {
+void legacy_receiver::note_message(session& from, std::int64_t sent_at) const {
   from.used_at = context_.now;
-  const milliseconds rounding{1};
-  from.clock_offset = std::min(from.clock_offset, context_.now - peer_time(sent_at) + rounding);
+  from.clock.observe(sent_at, context_.now);
 }
 
-bool receiver::has_room_for(std::uint64_t size) const {
+bool legacy_receiver::has_room_for(std::uint64_t size) const {
   std::size_t in_use = 0;
   for (const auto& [ticket, each] : sessions_)
     in_use += each.size;
-  const std::size_t largest = context_.bounds.segment / 2 * 3 + context_.bounds.transfer;
+  constexpr std::size_t max_in_transit = 64 << 20;
+  const std::size_t largest = context_.bounds.segment / 2 * 3 + max_in_transit;
   return size > 0 && size <= largest &&
-         (in_use == 0 || in_use + size <= context_.bounds.in_transit);
+         (in_use == 0 || in_use + size <= max_in_transit);
 }
 
-void receiver::decide(session& from) {
+void legacy_receiver::decide(session& from) {
   pb::Transfer transfer;
   const bool is_valid = transfer.ParseFromString(std::exchange(from.bytes, {}));
   from.size = 0;
-  const auto is_ours = [this](const auto& each) { return held_.owns(each.number()); };
+  const auto is_ours = [this](const auto& each) { return owns(each.number()); };
   if (!is_valid || !std::ranges::all_of(transfer.segments(), is_ours))
     return from.receipt.set_verdict(pb::Receipt::REFUSED);
   from.receipt.set_verdict(pb::Receipt::ACCEPTED);
-  from.receipt.set_failed(held_.install(transfer, from.clock_offset));
-  for (const pb::Transfer::Segment& each : transfer.segments())
+  for (pb::Transfer::Segment& each : *transfer.mutable_segments()) {
     context_.counts.received += static_cast<std::uint64_t>(each.objects_size());
+    copy token = convert(each, from, static_cast<std::uint32_t>(transfer.side_size()));
+    const std::size_t failed = held_.receive(each.number(), std::move(token), /*is_token=*/true);
+    from.receipt.set_failed(from.receipt.failed() + failed);
+  }
 }
 
-pb::Receipt receiver::with_urgent(pb::Receipt receipt) const {
+/// Gives the objects a history in which they were all born just now.
+copy legacy_receiver::convert(pb::Transfer::Segment& arrived, const session& from, std::uint32_t side) {
+  const slot& at = held_[arrived.number()];
+  copy token{{.term = context_.random_id(),
+              .created_at = from.clock.local(arrived.created_at(), context_.now),
+              .lost_at = from.clock.local(arrived.lost_at(), context_.now),
+              .side = side}};
+  if (!arrived.was_used()) return token;
+  // If it meets a copy that began during its sender's absence, it is the outdated one.
+  if (at.holds()) token.past.side = 0;
+  const std::uint64_t known = at.stored ? at.stored->past.clock.last_stamp() : 0;
+  const dot birth{token.past.term, std::max(context_.wall_time, known) + 1};
+  token.past.clock.add(birth);
+  // Otherwise it supersedes the backups from before it went to that version.
+  if (!at.holds()) token.past.clock.floor = birth.stamp - 1;
+  for (pb::Transfer::Object& each : *arrived.mutable_objects()) {
+    token.objects[each.key()] = {{birth, birth},
+                                 from.clock.local(each.used_at(), context_.now),
+                                 std::move(*each.mutable_value())};
+  }
+  return token;
+}
+
+pb::Receipt legacy_receiver::with_urgent(pb::Receipt receipt) const {
   for (const std::uint32_t segment : context_.objects.awaited()) {
-    if (held_.awaits(segment) && receipt.urgent_size() < max_listed) receipt.add_urgent(segment);
+    if (!held_[segment].holds() && receipt.urgent_size() < max_listed) receipt.add_urgent(segment);
   }
   return receipt;
 }

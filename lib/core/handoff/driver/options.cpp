@@ -1,6 +1,7 @@
 #include <lifering/handoff_map.hpp>
 
 #include "base/option_checks.hpp"
+#include "base/run_catching.hpp"
 #include "internal/segments.hpp"
 
 namespace lifering {
@@ -15,7 +16,15 @@ std::optional<problem> handoff_map_options::validate() const {
   check.range("handoff_map_options::idle_time", idle_time, std::chrono::milliseconds(1),
               std::chrono::milliseconds::max());
   check.range("handoff_map_options::max_waiters", max_waiters, 1, SIZE_MAX);
+  check.range("handoff_map_options::backups", backups, 0, 1);
+  check.range("handoff_map_options::backup_wait", backup_wait, std::chrono::milliseconds(0),
+              std::chrono::milliseconds::max());
   return check.result();
+}
+
+std::string handoff_detail::attempt(const std::function<void()>& work) {
+  const result<> ended = base::run_catching(work);
+  return ended ? std::string() : ended.message();
 }
 
 std::size_t handoff_detail::count_segments(const cluster& member,

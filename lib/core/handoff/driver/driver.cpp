@@ -1,14 +1,14 @@
-// Drives a handoff's state machine on one thread, which also runs the application's `save` and
-// `restore`. It uses neither the listeners' thread nor the callbacks', which the application may
-// block.
+// Drives a handoff's state machine and its connections on one thread. It uses neither the listeners'
+// thread nor the callbacks', which the application may block.
 #include <array>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/handoff_map.hpp>
 
-#include "base/limited_log.hpp"
 #include "base/system/clock_and_seed.hpp"
 #include "base/text.hpp"
 #include "base/threads/mutex.hpp"
+#include "handoff/driver/channels.hpp"
+#include "handoff/driver/reporter.hpp"
 #include "handoff/machine.hpp"
 #include "internal/host.hpp"
 
@@ -22,14 +22,11 @@ instant steady_now() {
   return std::chrono::floor<milliseconds>(base::steady_now().time_since_epoch());
 }
 
-std::string in_objects(std::uint64_t count) {
-  return std::to_string(count) + (count == 1 ? " object" : " objects");
-}
-
 limits limits_for(const protocol_options& gossip) {
   const milliseconds until_failure =
       std::max(gossip.tolerated_outage, gossip.suspicion_multiplier * gossip.probe_interval);
-  return {.pause = std::max(until_failure * 3 / 4, milliseconds(200))};
+  return {.pause = std::max(until_failure * 3 / 4, milliseconds(200)),
+          .round = std::clamp<milliseconds>(until_failure / 2, milliseconds(100), milliseconds(2000))};
 }
 
 class handoff_driver final : public driver,
@@ -41,19 +38,27 @@ class handoff_driver final : public driver,
       : cluster_(member),
         name_(options.name),
         service_(options.service),
-        capacity_(options.capacity),
         objects_(std::move(store)),
+        reporter_(std::make_shared<reporter>(options, *objects_, log_of(member))),
         machine_({.self = member.name(),
                   .objects = *objects_,
-                  .last_id = static_cast<std::uint64_t>(steady_now().count()) << 24 |
-                             (base::random_seed() & 0xff'ffff),
+                  .last_id = base::random_seed() >> 1,
+                  .has_backups = options.backups > 0,
                   .bounds = limits_for(monitor(member).settings().protocol),
                   .has_time = [this] { return steady_now() < slice_end_; },
                   .now = steady_now()}),
+        channels_(machine_, monitor(member).settings().keyring),
         host_(member, *this, "handoff map " + name_) {
     host_.require_unique("this member already has a handoff map named " + base::quoted(name_));
     host_.report(component_report{});
+    host_.mailbox()->interrupt_with([this] { channels_.interrupt(); });
     objects_->wake = std::bind_front(&base::mailbox::wake, host_.mailbox());
+    objects_->report = [to = reporter_](const char* function, std::string_view key, std::string_view what) {
+      const bool is_save = std::string_view(function) == "save";
+      to->log({is_save ? notice::cause::unsaved : notice::cause::exception, 1, std::string(key),
+               (is_save ? "" : std::string(function) + ": ") + std::string(what)},
+              steady_now());
+    };
     for (const topic kind : {topic::offer, topic::chunk, topic::survey})
       respond_to(kind);
   }
@@ -64,13 +69,13 @@ class handoff_driver final : public driver,
   }
 
   void close() override {
-    host_.is_forked_child() ? base::leak_on_purpose(shared_from_this()) : host_.stop();
+    if (host_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
+    host_.stop();
+    end();
+    complete_commits();
   }
 
-  handoff_map_stats stats() const override {
-    const counters counts = published_counts();
-    return {objects_->size(), counts.sent, counts.received, counts.lost};
-  }
+  handoff_map_stats stats() const override { return reporter_->stats(); }
 
  private:
   // What other threads call.
@@ -102,26 +107,16 @@ class handoff_driver final : public driver,
     const base::unique_lock lock(mutex_);
     if (leave_deadline) new_leave_deadline_ = leave_deadline;
     host_.report(component_report{});
+    is_report_withdrawn_ = true;
     host_.wake();
   }
 
-  void add_metrics(std::vector<metric>& all) override {
-    const counters counts = published_counts();
-    const auto add = [&](const char* name, bool is_counter, std::uint64_t value, const char* help) {
-      all.push_back({name, help, {{"map", name_}}, is_counter, static_cast<double>(value)});
-    };
-    add("handoff_entries", false, objects_->size(), "Number of keys in this handoff map.");
-    add("handoff_capacity", false, capacity_, "Number of keys at which this map rejects new ones.");
-    add("handoff_objects_sent", true, counts.sent, "Objects handed to other members.");
-    add("handoff_objects_received", true, counts.received, "Objects handed to this member.");
-    add("handoff_objects_lost", true, counts.lost, "Objects that this member had to drop.");
-    add("handoff_segments_created", true, counts.segments_created,
-        "Ring segments that began empty, because the cluster was new or their holder had failed.");
-  }
+  void add_metrics(std::vector<metric>& all) override { reporter_->add_metrics(all); }
 
-  counters published_counts() const {
-    const base::unique_lock lock(mutex_);
-    return counts_;
+  bool on_stream(std::uint64_t tag, const std::shared_ptr<net::lent_stream>& accepted) override {
+    if (tag != machine_.tag()) return false;
+    host_.mailbox()->post([this, accepted] { catch_up() ? channels_.add_accepted(accepted) : accepted->close(); });
+    return true;
   }
 
   const std::string& name_of(topic kind) const {
@@ -138,26 +133,45 @@ class handoff_driver final : public driver,
     });
   }
 
-  // The map's thread. Each resume() may destroy the map, and then the cluster.
+  // The map's thread. The callbacks of resume() and of the commits may destroy the map, and then the cluster.
 
   base::time_point advance() {
-    if (!catch_up()) {
-      objects_->has_ended = true;
-      objects_->open_until = instant{};
-      objects_->resume();
-      return base::never;
-    }
-    publish();
+    objects_->driver_thread = std::this_thread::get_id();
+    const bool is_running = catch_up();
+    is_running ? step() : end();
+    complete_commits();
     objects_->resume();
     if (host_.mailbox()->is_closed()) return base::never;
-    machine_.set_time(steady_now());
-    slice_end_ = steady_now() + time_slice;
-    for (call& each : machine_.advance())
+    const instant deadline = is_running ? std::min(machine_.next_deadline(), report_due_) : instant::max();
+    channels_.wait(std::clamp(deadline - steady_now(), milliseconds(0), milliseconds(60'000)));
+    return {};
+  }
+
+  void step() {
+    slice_end_ = now_ + time_slice;
+    channels_.read();
+    do {
+      machine_.advance();
+      for (link_action& each : machine_.take_actions())
+        carry_out(std::move(each));
+    } while (!channels_.write());
+    for (call& each : machine_.take_calls())
       send(std::move(each));
     objects_->sweep();
     publish();
-    objects_->resume();
-    return base::time_point(machine_.next_deadline());
+  }
+
+  /// Closes the gates permanently, and fails the commits.
+  void end() {
+    objects_->has_ended = true;
+    objects_->open_until = instant{};
+    channels_.close_all();
+    machine_.stop(/*announces=*/!host_.mailbox()->is_closed());
+  }
+
+  void complete_commits() {
+    for (const std::function<void()>& each : machine_.take_completions())
+      each();
   }
 
   /// Passes the time and the member's news to the machine. Returns false if the member has ended.
@@ -166,8 +180,10 @@ class handoff_driver final : public driver,
     base::unique_lock lock(mutex_);
     const bool was_declared_failed = std::exchange(was_declared_failed_, false);
     const auto leave_deadline = std::exchange(new_leave_deadline_, std::nullopt);
+    is_report_outdated_ |= std::exchange(is_report_withdrawn_, false);
     lock.unlock();
-    machine_.set_time(steady_now());
+    now_ = steady_now();
+    machine_.set_time(now_, wall_time());
     if (was_declared_failed) machine_.on_declared_failed();
     if (host_.has_new_view()) machine_.observe(read_view());
     if (leave_deadline) machine_.on_leave(*leave_deadline);
@@ -179,19 +195,46 @@ class handoff_driver final : public driver,
     const member& self = current.self;
     const ring_snapshot& ring = current.ring;
     phase_ = self.phase;
-    view next{.self = {self.epoch, self.incarnation, self.phase},
+    members_ = current.members;
+    is_report_outdated_ = true;
+    reporter_->observe(ring, self.name);
+    const auto entry_for = [](const member& each) {
+      return view::member{each.epoch, each.incarnation, each.phase, each.state == member_state::suspect, each.zone};
+    };
+    view next{.self = entry_for(self),
               .is_isolated = current.connectivity == connectivity::isolated,
               .ring_checksum = ring.fingerprint()};
+    objects_->is_isolated = next.is_isolated;
     for (const member& each : current.members) {
-      if (each.name != self.name)
-        next.peers.emplace(each.name, view::member{each.epoch, each.incarnation, each.phase});
+      if (each.name != self.name) next.peers.emplace(each.name, entry_for(each));
     }
-    next.owner_of = [ring, shift = 32 - ring.placement().segment_bits](std::uint32_t segment) {
-      const ring_node* const owner =
-          ring.owner_at(static_cast<std::uint32_t>(std::uint64_t{segment} << shift));
+    for (const ring_node* const each : ring.nodes())
+      next.has_other_zone |= each->zone != self.zone && !each->weight.owns_nothing();
+    for (const member& each : monitor(cluster_).tombstones()) {
+      if (each.state == member_state::failed) next.failed_zones.insert(each.zone);
+    }
+    const auto token_of = [shift = 32 - ring.placement().segment_bits](std::uint32_t segment) {
+      return static_cast<std::uint32_t>(std::uint64_t{segment} << shift);
+    };
+    next.owner_of = [ring, token_of](std::uint32_t segment) {
+      const ring_node* const owner = ring.owner_at(token_of(segment));
       return owner != nullptr ? std::string_view(owner->name) : std::string_view();
     };
+    next.successors_of = [ring, token_of](std::uint32_t segment, std::size_t count) {
+      std::vector<std::string_view> names;
+      for (const ring_node* const each : ring.owners_at(token_of(segment), count))
+        names.push_back(each->name);
+      return names;
+    };
     return next;
+  }
+
+  void carry_out(link_action action) {
+    if (action.what == link_action::verb::send) return channels_.send(action.link, std::move(action.bytes));
+    if (action.what == link_action::verb::close) return channels_.close(action.link);
+    // The machine learns that a peer has gone before it gets here, and has closed that link again.
+    if (const member* const peer = members_.find(action.bytes))
+      channels_.add_dialed(action.link, host_.dial(peer->address), action.tag);
   }
 
   void send(call query) {
@@ -205,69 +248,58 @@ class handoff_driver final : public driver,
 
   void publish() {
     for (const notice& each : machine_.take_notices())
-      log(each);
-    const progress state = machine_.status();
-    const bool is_full = objects_->size() >= capacity_;
-    component_report report{.summary = std::to_string(objects_->size()) + " keys" +
-                                       (is_full ? ", full" : "") +
-                                       (state.is_settled ? "" : ", moving"),
-                            .warning = is_full};
-    if (state.is_settled) report.settled_in = phase_;
-    if (state.lost_in_drain > 0) {
-      report.handoff_result =
-          failure(errc::keys_lost, "the handoff map " + base::quoted(name_) + " lost " +
-                                       in_objects(state.lost_in_drain));
-    }
+      reporter_->log(each, now_);
+    reporter_->set_counts(machine_.counts());
+    objects_->is_deserted = machine_.is_deserted();
+    std::optional<component_report> report = make_report();
     const base::unique_lock lock(mutex_);
-    counts_ = machine_.counts();
     if (!was_declared_failed_) objects_->open_until = machine_.open_until();
+    if (!report || host_.has_new_view() || is_report_withdrawn_) return;
     const bool has_drain_ended =
         phase_ == member_phase::draining && cluster_.self().phase != member_phase::draining;
-    if (!host_.has_new_view() && !new_leave_deadline_ && !has_drain_ended)
-      host_.report(std::move(report));
+    if (!has_drain_ended) host_.report(std::move(report));
   }
 
-  void log(const notice& event) {
-    const std::string map = "The handoff map " + base::quoted(name_);
-    const base::time_point now(steady_now());
-    if (event.kind == notice::cause::no_holder) {
-      return log_(event.kind, log_level::info, now, [&] {
-        return map + " begins " + std::to_string(event.count) +
-               " segments empty, because no member has them.";
-      });
+  /// A report takes time for each segment, so it is made only as often as somebody may wait for it.
+  std::optional<component_report> make_report() {
+    const milliseconds interval = was_settled_ ? milliseconds(250) : milliseconds(objects_->gates.size() / 2048 + 1);
+    if (!std::exchange(is_report_outdated_, false) && now_ < reported_at_ + interval) {
+      if (!was_settled_) report_due_ = reported_at_ + interval;
+      return std::nullopt;
     }
-    // Runbook: "The handoff map"
-    log_(event.kind, log_level::warning, now, [&] {
-      const std::string subject = base::quoted(event.subject);
-      if (event.kind == notice::cause::bad_object)
-        return map + " lost the object of " + subject + ": " + base::in_one_line(event.reason);
-      if (event.kind == notice::cause::undelivered)
-        return map + " lost " + in_objects(event.count) + " for " + subject + ", because " +
-               event.reason + '.';
-      return map + " dropped " + in_objects(event.count) +
-             ", because two members had served the same keys.";
-    });
+    channels_.check_keys();
+    const progress state = machine_.status();
+    was_settled_ = state.is_settled && state.unprotected_segments == 0 && phase_ != member_phase::draining;
+    reported_at_ = now_;
+    report_due_ = instant::max();
+    return reporter_->summarize(state, phase_, now_);
   }
 
   const cluster& cluster_;
   const std::string name_;
   const std::string service_;
-  const std::size_t capacity_;
   const std::array<std::string, 3> topics_{"lifering.offer." + name_, "lifering.chunk." + name_,
                                            "lifering.survey." + name_};
   const std::shared_ptr<driven_store> objects_;
+  const std::shared_ptr<reporter> reporter_;
   std::atomic<bool> has_ended_{false};
 
   mutable base::mutex mutex_;  ///< Also keeps an outdated report from replacing that of unsettle().
-  counters counts_ LIFERING_GUARDED_BY(mutex_);
+  bool is_report_withdrawn_ LIFERING_GUARDED_BY(mutex_) = false;
   bool was_declared_failed_ LIFERING_GUARDED_BY(mutex_) = false;
   std::optional<instant> new_leave_deadline_ LIFERING_GUARDED_BY(mutex_);
 
   // Only the map's thread uses these fields.
   machine machine_;
+  channels channels_;
+  member_list members_;
   member_phase phase_ = member_phase::joining;
+  instant now_{};
   instant slice_end_{};
-  base::limited_log<notice::cause> log_{log_of(cluster_)};
+  bool is_report_outdated_ = true;
+  bool was_settled_ = false;
+  instant reported_at_{};
+  instant report_due_ = instant::max();
 
   host host_;
 };
