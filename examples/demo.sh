@@ -116,11 +116,11 @@ query() {
 
 fingerprint() { query "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
 
-# event_delay NAME EVENT MEMBER: prints how many seconds after $since the agent NAME reported that event about MEMBER, if it has.
+# event_delay NAME EVENT MEMBER: prints how many milliseconds after $since the agent NAME reported that event about MEMBER, if it has.
 event_delay() {
   { grep -F "{\"event\":\"$2\"" "$work/$1.out" || true; } |
     sed -nE "s/^[^,]*,\"t\":([0-9.]+),\"member\":\{\"name\":\"$3\",.*/\1/p" |
-    awk -v since="$since" '$1 >= since { printf "%.2f", $1 - since; exit }'
+    awk -v since="$since" '$1 >= since { printf "%.1f", 1000 * ($1 - since); exit }'
 }
 
 # --- Driving the members of the cache: they respond to each key with its value, and log each database query ---
@@ -229,7 +229,7 @@ show_fingerprints() {
 
 show_event_delays() { # EVENT MEMBER
   local name
-  for name in $(running_agents); do echo "  $name reported $2 as $1 after $(event_delay "$name" "$1" "$2") s"; done
+  for name in $(running_agents); do echo "  $name reported $2 as $1 after $(event_delay "$name" "$1" "$2") ms"; done
 }
 
 # first_free_port: prints the first of ten consecutive unused ports, whose cache ports (1000 higher) are unused too.

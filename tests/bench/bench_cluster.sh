@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# Runs four clusters, each in one process, and prints a table that compares them:
+# Runs five clusters, and prints a table that compares them:
 #
 #   lifering        with encryption
 #   defaults        hashicorp/memberlist as it is by default: half as many probes, and no encryption
 #   equal-probes    memberlist with encryption, and with lifering's probe interval and probe timeout
 #   equal-timeouts  the same, and with lifering's suspicion multiplier
+#   erlang          Erlang's distribution with its defaults
 #
 #   tests/bench/bench_cluster.sh [--tree BUILD] [--members N] [--kills K] [--idle S] [--loss PERCENT] [--limit S]
 #                                [--starve S] [--only CLUSTER] [--plot FILE.svg]
 #
-# The build tree (default build/release) needs -DLIFERING_BUILD_BENCHMARKS=ON; memberlist comes from Debian's packages
-# golang-go and golang-github-hashicorp-memberlist-dev. As root, each cluster gets a separate network namespace, and
-# they run side by side, started a few seconds apart. With --loss, the loopback device there drops that share of all
-# packets (needs nftables). K processes crash on a running host, and K more on an unreachable one, which doesn't
-# even report a closed port. What isn't complete after --limit seconds (120) is given up. Use an otherwise idle machine.
+# The build tree (default build/release) needs -DLIFERING_BUILD_BENCHMARKS=ON; the peers come from Debian's packages
+# golang-go, golang-github-hashicorp-memberlist-dev and erlang-base. Use an otherwise idle machine.
+# First, N members of each but Erlang join and idle in one process. As root, each cluster gets a separate network namespace,
+# and they run side by side. With --loss, the loopback device there drops that share of all packets (needs nftables). A join
+# is given up after --limit seconds (120). Then failing_members.py kills K of ten real processes, unless K is 0.
 # With --starve, starved_members.py runs afterwards for S seconds, and adds its false reports to the table and the chart.
 set -euo pipefail
 
@@ -30,7 +31,7 @@ while (($# > 0)); do
     --starve) starve=$2 ;;
     --only) only=$2 ;;
     --plot) plot=$(realpath -m "$2") ;;
-    *) sed -n '2,17p' "$0" >&2 && exit 2 ;;
+    *) sed -n '2,18p' "$0" >&2 && exit 2 ;;
   esac
   shift 2
 done
@@ -57,7 +58,7 @@ if [[ $1 != 0 ]]; then
 fi
 shift
 exec "$@"'
-flags=(-n "$members" -idle "$idle" -kills "$kills" -mute "$kills" -limit "$limit")
+flags=(-n "$members" -idle "$idle" -limit "$limit")
 results=()
 run() {
   local name=$1
@@ -76,12 +77,16 @@ run() {
     exit 2
   fi
 }
-run lifering "$ours" -encryption 1
+run lifering "$ours" -encryption 1 -kills 0
 run defaults "$work/memberlist"
 run equal-probes "$work/memberlist" -encryption 1 -configuration equal-probes
 run equal-timeouts "$work/memberlist" -encryption 1 -configuration equal-timeouts
 wait
 status=0
+if ((kills > 0)); then
+  python3 "$root/tests/bench/failing_members.py" "$tree/bin/lifering-agent" "$work" --kills "$kills" ${only:+--only "$only"}
+  [[ ! -f $work/erlang ]] || results+=("$work/erlang")
+fi
 if [[ $starve != 0 ]]; then
   python3 "$root/tests/bench/starved_members.py" "$tree/bin/lifering-agent" --seconds "$starve" --results "$work" || status=$?
   echo

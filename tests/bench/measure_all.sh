@@ -45,7 +45,7 @@ into ring bash "$here/bench_ring.sh" "$tree"
 into balance bash "$here/ring_shares.sh" "$tree"
 
 echo "Measuring what mostly waits, for fifteen minutes." >&2
-into loss compare --members 60 --loss 20 --idle 600 --kills 5 --only lifering &
+into loss compare --members 60 --loss 20 --idle 600 --kills 0 --only lifering &
 sleep 10
 {
   into unreachable unplug_hosts

@@ -30,7 +30,7 @@ def start_clusters(agent, memberlist, size, clusters):
             return [agent, "--name", name, "--cluster", "bench", "--bind", f"127.0.0.1:{port}", "--seeds", seed, "--log", "error"]
         return [memberlist, "-name", name, "-port", str(port), "-join", seed, "-configuration", kind]
 
-    for number, kind in enumerate(RUNS):
+    for number, kind in enumerate(each for each in RUNS if each != "erlang"):
         first_port = 20000 + 1000 * number
         members = clusters.setdefault(kind, [])
         for i in range(size):

@@ -37,6 +37,7 @@ config small_limits() {
   config settings;
   settings.limits.members = 8;
   settings.limits.tombstones = 16;
+  settings.has_watches = true;
   return settings;
 }
 
@@ -115,6 +116,7 @@ class generator {
     result.port_closed = flag();
     result.unreachable = flag();
     result.accuser_count = number32();
+    result.has_exited = flag();
     return result;
   }
 
@@ -123,9 +125,9 @@ class generator {
     const auto receiver = hash_bytes("m0");
     // clang-format off
     switch (below(18)) {
-      case 1: return ping{sequence, name(), epoch()};
+      case 1: return ping{sequence, name(), epoch(), flag()};
       case 2: return ping_request{sequence, name(), epoch(), address(), number32()};
-      case 3: return ack{sequence, flag(), number()};
+      case 3: return ack{sequence, flag(), number(), below(2)};
       case 4: return nack{sequence};
       case 5: return sync_request{flag(), flag()};
       case 6: return sync_reply{epoch()};
@@ -202,7 +204,7 @@ class harness {
     const auto kind = choose_.below(8);
     if (kind == 0 || streams_.empty()) {
       streams_.push_back(stream_id{accepted_stream_bit | ++last_id_});
-      return handle(stream_accepted{streams_.back(), choose_.address()});
+      return handle(stream_accepted{streams_.back(), choose_.address(), 1});
     }
     const auto stream = choose_.recent(streams_);
     if (kind == 1) {
@@ -210,7 +212,7 @@ class harness {
       std::erase(streams_, stream);
       handle(stream_ended{stream, choose_.flag() ? std::error_code() : errors[choose_.below(3)]});
     } else if (connecting_.erase(stream) > 0) {
-      handle(stream_opened{stream});
+      handle(stream_opened{stream, 1});
     } else if (make_packet()) {
       handle(stream_received{stream, packet_});
     }

@@ -30,6 +30,15 @@ if(TARGET lifering-cli AND LIFERING_PYTHON)
         $<TARGET_FILE:lifering-agent> $<TARGET_FILE:lifering-cli> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
+  foreach(case IN ITEMS udp.crash_is_seen_by_its_watcher tcp.crash_is_seen_by_its_watcher udp.leave_is_no_exit
+                        udp.reset_and_rejection_are_no_exit udp.restarting_sidecar_is_no_exit
+                        tcp.restarting_sidecar_is_no_exit udp.rolling_restart_survives_kills)
+    string(REPLACE "." ";" words ${case})
+    lifering_add_test(hosts.${case}
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/crash_test.py
+        $<TARGET_FILE:lifering-agent> $<TARGET_FILE:lifering-cli> ${words}
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endforeach()
 endif()
 
 # Floods on loopback, one after the other: each needs all CPUs.

@@ -39,6 +39,10 @@ std::string plural_of(kind what) {
       return "blocks";
     case kind::restart:
       return "restarts";
+    case kind::reset:
+      return "resets";
+    case kind::close:
+      return "closes";
     case kind::leave:
       return "leaves";
     case kind::broadcast:
@@ -102,6 +106,7 @@ result simulation::run() {
 }
 
 void simulation::begin() {
+  cluster_.streams.proxied = scenario_.proxied;
   for (member_id which = 1; which <= scenario_.member_count; ++which) {
     if (scenario_.joining.contains(which) || scenario_.serving_when_joined.contains(which))
       cluster_.stay_joining(which);
@@ -128,7 +133,9 @@ void simulation::start(member_id which, bool moved, misconfiguration misconfig) 
 
 void simulation::perform(const scenario_action& what) {
   if (cluster_.trace.prints()) cluster_.trace.line(0, to_text(what));
-  guarantees_.before(what);
+  // No guarantee may depend on an open connection, so the checkers don't hear of these faults.
+  const bool is_harmless = what.what == kind::reset || what.what == kind::close;
+  if (!is_harmless) guarantees_.before(what);
   if (what.what == kind::cut || what.what == kind::refuse || what.what == kind::unroute)
     return cut(what);
   if (what.what == kind::link)
@@ -149,7 +156,8 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
   const bool starts = what.what == kind::restart || what.what == kind::start;
   if (runs == starts) return;
   tally_.add(plural_of(what.what));
-  if (what.disturbs() && what.what != kind::crash && what.what != kind::power_off)
+  if (what.disturbs() && what.what != kind::crash && what.what != kind::power_off &&
+      what.what != kind::reset && what.what != kind::close)
     guarantees_.on_command();
   swim::update_command change{};
   switch (what.what) {
@@ -178,6 +186,9 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
     case kind::stale_flows:
       cluster_.faults.disturb(cluster_.world.now(), which);
       return cluster_.network.make_flows_stale(which, cluster_.size());
+    case kind::reset:
+    case kind::close:
+      return cluster_.streams.end_all(which, what.what == kind::close);
     case kind::leave:
       return cluster_.leave(which);
     case kind::set_weight:

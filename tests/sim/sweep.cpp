@@ -242,6 +242,9 @@ std::string unseen(const sweep_result& of, const random_options& drawn) {
       {"stream_retries", "loss"},
       {"merges", "cut"},
       {"refusals", "cut"},
+      {"resets", "reset"},
+      {"closes", "close"},
+      {"exits_seen", "crash"},
       {"lost_routes", "cut"},
   };
   // A guarantee whose condition has never held has not been checked.

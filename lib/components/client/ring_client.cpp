@@ -46,8 +46,10 @@ struct http_server {
 
 namespace {
 
-/// The least time between two requests, so that a faulty server can't make the client spin.
+/// The least average time between two requests, so that a faulty server can't make the client spin.
 constexpr milliseconds request_interval = 20ms;
+/// After a quiet period, this many requests don't wait, as when the followed member crashes.
+constexpr int request_burst = 20;
 /// The least time between the starts of two passes through the list of member addresses.
 constexpr milliseconds round_interval = 500ms;
 /// After this many responses from members that may be partitioned from the cluster's majority, we
@@ -190,7 +192,7 @@ class follower {
 
   /// Becomes readable when the thread must stop.
   const base::descriptor stop_event_{::eventfd(0, EFD_CLOEXEC)};
-  steady_clock::time_point last_request_at_ = steady_clock::now() - request_interval;
+  steady_clock::time_point next_request_at_{};
   /// The table that we have received last. Normally lookups use it too (`published`). If its sender
   /// may be partitioned from the cluster's majority, we hold it back while we look for a better
   /// one.
@@ -317,8 +319,8 @@ std::vector<http_server> follower::resolve(const std::string& address) {
 /// else confirms that table after `wait`.
 follower::poll_result follower::request_table(const http_server& server, milliseconds wait,
                                               milliseconds timeout) {
-  if (!sleep_until(last_request_at_ + request_interval)) return {};
-  last_request_at_ = steady_clock::now();
+  if (!sleep_until(next_request_at_)) return {};
+  next_request_at_ = std::max(next_request_at_, steady_clock::now() - request_burst * request_interval) + request_interval;
   char tag[17];
   std::snprintf(tag, sizeof tag, "%016" PRIx64, last_received_->tag);
   const http_client::request request{

@@ -54,6 +54,12 @@ class connection {
   /// connection is established.
   virtual void tune_for_pool(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
 
+  /// Makes an idle connection outlast the timeouts of firewalls, and fail if the peer's host is gone.
+  virtual void keep_alive() {}
+
+  /// For an established connection; see swim::stream_opened::path.
+  virtual std::uint64_t path() const { return 0; }
+
   /// After a failed read or write, and before close(): see transport_stream::rejection().
   virtual std::string rejection() const { return {}; }
 

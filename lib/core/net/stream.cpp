@@ -41,7 +41,9 @@ stream::stream(stream_set& set, swim::stream_id id, std::unique_ptr<connection> 
 
 void stream::set_deadline(base::duration from_now) {
   deadline_.expires_after(from_now);
-  set_.pending_.wait(deadline_, [self = shared_from_this()] { self->fail(errc::timed_out); });
+  set_.pending_.wait(deadline_, [self = shared_from_this()] {
+    if (!self->is_watch_) self->fail(errc::timed_out);
+  });
 }
 
 void stream::connect() {
@@ -183,6 +185,7 @@ void stream::write_completed(std::error_code error, std::size_t size) {
 
 void stream::finish_sending() {
   if (!is_released_ || has_sent_eof_) return;
+  if (is_watch_) return end();  // It has no unread bytes, and no deadline for the peer's close.
   has_sent_eof_ = true;
   // Shut down only our sending direction, and discard incoming bytes until the peer has closed too.
   // A full close with unread bytes would make TCP reset the connection, and the peer could lose our
@@ -236,6 +239,7 @@ void stream::end() {
   deadline_.cancel();
   if (connection_) connection_->close();
   set_.queued_ -= queued_.size() + in_flight_.size() + std::exchange(held_bytes_, 0);
+  if (is_watch_) return static_cast<void>(set_.watches_.erase(id_));
   if (is_kept_) return static_cast<void>(set_.kept_.erase(endpoint(*datagram_source_)));
   if (swim::is_accepted(id_)) set_.incoming_stream_ended(peer_);
   set_.streams_.erase(id_);

@@ -43,6 +43,9 @@ class stream final : public connection_user, public std::enable_shared_from_this
   /// Whether stream_set::keep() has been called for this stream.
   bool is_kept() const noexcept { return is_kept_; }
 
+  /// For an established stream; see swim::stream_opened::path.
+  std::uint64_t path() const { return connection_->path(); }
+
   /// The stream fails with errc::timed_out unless it has ended by then.
   void set_deadline(base::duration from_now);
 
@@ -114,6 +117,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   io::timer deadline_;
   std::optional<endpoint> datagram_source_;
   bool is_kept_ = false;
+  bool is_watch_ = false;
   phase phase_ = phase::connecting;
   /// Whether close() or abort() has been called. The handler then gets no more callbacks.
   bool is_released_ = false;

@@ -84,9 +84,20 @@ void stream_set::keep(stream& incoming) {
   streams_.erase(incoming.id());
 }
 
+void stream_set::hold(swim::stream_id id) {
+  auto found = streams_.extract(id);
+  if (!found) return;
+  stream& watch = *watches_.insert(std::move(found)).position->second;
+  if (swim::is_accepted(id)) incoming_stream_ended(watch.peer());
+  watch.is_watch_ = true;
+  watch.deadline_.cancel();
+  watch.connection_->keep_alive();
+}
+
 std::shared_ptr<stream> stream_set::find(swim::stream_id id) const {
-  const auto found = streams_.find(id);
-  return found == streams_.end() ? nullptr : found->second;
+  const auto& all = watches_.contains(id) ? watches_ : streams_;
+  const auto found = all.find(id);
+  return found == all.end() ? nullptr : found->second;
 }
 
 void stream_set::incoming_stream_ended(const endpoint& from) {
@@ -103,6 +114,8 @@ void stream_set::stop() {
   }
   while (!kept_.empty())
     std::shared_ptr(kept_.begin()->second)->abort();
+  while (!watches_.empty())
+    std::shared_ptr(watches_.begin()->second)->abort();
 }
 
 }  // namespace lifering::net

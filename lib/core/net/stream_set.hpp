@@ -85,6 +85,9 @@ class stream_set {
   /// - Beyond `datagram_pool::max_connections`, it replaces the stream that would expire first.
   void keep(stream& incoming);
 
+  /// Makes an established stream a watch; see swim::hold_stream. The protocol has at most two.
+  void hold(swim::stream_id id);
+
   /// The stream, or null if it has ended.
   std::shared_ptr<stream> find(swim::stream_id id) const;
 
@@ -116,6 +119,7 @@ class stream_set {
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;
   /// The streams that keep() has moved out of `streams_`, by their datagram_source().
   std::map<endpoint, std::shared_ptr<stream>> kept_;
+  std::map<swim::stream_id, std::shared_ptr<stream>> watches_;  ///< Moved here by hold().
   /// How many of the open streams are incoming ones.
   std::size_t accepted_count_ = 0;
   std::map<endpoint, std::size_t> accepted_from_;  // The open incoming streams of each host.

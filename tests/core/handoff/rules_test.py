@@ -12,62 +12,73 @@ import tempfile
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BUILD = pathlib.Path(sys.argv[1]).resolve()
+TESTS = ["keeper_test.cpp", "legacy_test.cpp", "machine_test.cpp", "merge_test.cpp", "random_runs_test.cpp", "simulator.cpp"]
 
 # The rule, its file, its code, and what replaces the code.
 RULES = [
-    ("only the owner opens a segment", "holdings", "owned_[segment] && state == standing::held", "state == standing::held"),
-    ("a sender forgets what it has packed", "holdings", "std::move(packed);\n  set_state(segment, standing::absent);",
-     "std::move(packed);"),
-    ("urgent segments go first", "holdings", "if (!is_full() && segment < copies_.size()", "if (false && segment < copies_.size()"),
-    ("a new copy reports a loss", "holdings", "context_.objects.gates[segment].lost_at = context_.now;", ""),
-    ("a conclusion spares moving segments", "holdings", "if (std::ranges::find(moving, segment) != moving.end()) continue;", ""),
-    ("a copy that only some have witnessed has their side", "holdings", "ours.origin = origin;", ""),
-    ("the time of a loss travels", "holdings", "if (!is_duplicate) entrance.lost_at = local(theirs.lost_at());", ""),
-    ("a failed save is reported", "holdings", "if (!saved) {\n      entrance.lost_at = context_.now;", "if (!saved) {"),
-    ("a failed restore is reported", "holdings", "continue;\n        entrance.lost_at = context_.now;", "continue;"),
-    ("a copy keeps its side on another", "holdings", "is_foreign || is_duplicate ? origin", "false ? origin"),
-    ("a copy's side is forgotten when ours changes", "holdings", "    each.origin.reset();", "    static_cast<void>(each);"),
-    ("what arrives during a doubt is doubted", "holdings", "is_doubting_ && !is_duplicate ?", "false ?"),
-    ("copies that meet report a loss", "holdings", "loses_writes ? context_.now", "false ? context_.now"),
-    ("an unused copy passes on its loss", "holdings", "std::max(entrance.lost_at.load(), lost_at)", "entrance.lost_at.load()"),
-    ("an unused copy yields", "sides", "if (was_used != other.was_used) return was_used;", ""),
-    ("on one side, the newer copy remains", "sides", "return created_at > other.created_at;", "return false;"),
-    ("the larger side's copy remains", "sides", "return members.size() > other.members.size();", "return false;"),
-    ("equal sides are ordered", "sides", "return members < other.members;", "return false;"),
-    ("a peer joins our side only after a survey", "survey", "if (moving.empty()) sides_.admit_peers();", "sides_.admit_peers();"),
-    ("a pause begins a doubt", "machine", "context_.resumed_at = now;\n  begin_doubt();", "context_.resumed_at = now;"),
+    ("only the owner opens a segment", "state/holdings", "is_active = at.is_owned && at.live", "is_active = at.live"),
+    ("a doubted copy is closed", "state/holdings", "at.live && at.live->belief <= trust::unsure;", "at.live;"),
+    ("a token's keys wait until it is merged", "state/holdings", "is_active && !is_unmerged", "is_active"),
+    ("a new copy reports a loss", "state/holdings", ".lost_at = context_.now});", ".lost_at = {}});"),
+    ("a backup replaces a lost copy", "state/holdings", "if (at.stored) return promote(segment);", "at.stored.reset();"),
+    ("a promotion reports a loss", "state/holdings", "  past.lost_at = context_.now;\n  past.side", "  past.side"),
+    ("a promotion begins a term", "state/holdings", "  past.term = context_.random_id();", ""),
+    ("the time of a loss travels", "state/holdings", "entrance.lost_at = past.lost_at;", ""),
+    ("a failed save is reported", "state/holdings", "ended->content.past.lost_at = context_.now;", ""),
+    ("a failed restore is reported", "state/holdings", "  context_.objects.gates[segment].lost_at = context_.now;\n  context_.note_loss", "  context_.note_loss"),
+    ("a conflict is reported", "state/holdings", "if (merged.has_conflict) ours.past.lost_at = context_.now;", ""),
+    ("a capture waits for locks", "state/holdings", "if (running->locked > 0) return std::nullopt;", ""),
+    ("a token carries its holder's doubt", "state/holdings", "past.is_doubted ? trust::doubted : trust::sure", "trust::sure"),
+    ("a doubt voids earlier reports", "state/holdings", "if (at.wait != 0) {  //", "if (false) {  //"),
+    ("a sender gives up its token", "state/holdings", "  at.is_token = false;\n  at.given_to = to;", "  at.given_to = to;"),
+    ("a rejected token is taken back", "state/holdings", "  if (was_refused) {", "  if (false) {"),
+    ("stored copies merge", "state/holdings", "if (at.stored && (at.is_token || !arrived", "if (false && (at.is_token || !arrived"),
+    ("an erasure removes older objects", "state/copy", "removes(each.at) ? fate::erased : fate::survives", "fate::survives"),
+    ("a forgotten erasure still counts", "state/copy", "&& removes(own_.forgotten))", "&& false)"),
+    ("an unconfirmed erasure yields", "state/copy", "&& !yields &&", "&&"),
+    ("a confirmed erasure prevails", "state/copy", " || outranks)", ")"),
+    ("a change that the other has seen yields", "state/copy", "is_own_seen != is_other_seen ? is_other_seen : ", ""),
+    ("confirmed changes prevail", "state/copy", "std::tuple(has_confirmed_, own_.side", "std::tuple(own_.side"),
+    ("then the larger side's do", "state/copy", "own_.side, own.used_at", "own.used_at"),
+    ("merge() gets no common past", "state/copy", "both = has_common_past ?", "both = false ?"),
+    ("the shortest delay sets the clock offset", "state/context", "std::min(offset_, now", "std::min(milliseconds::max(), now"),
+    ("a pause begins a doubt", "machine", "  on_silence(before);", ""),
     ("a pause restarts the timeouts", "machine", "context_.resumed_at = now;", ""),
-    ("a return begins a doubt", "machine", "else if (has_return || (", "else if (("),
-    ("the end of an isolation begins a doubt", "machine", "before.is_isolated && !cluster.is_isolated", "false"),
-    ("a return ends the larger side's doubt", "machine", "held_.end_doubt();", ""),
-    ("the larger side needn't doubt", "machine", "if (sides_.is_healing() && sides_.is_larger()) return;", ""),
+    ("an isolation begins a doubt", "machine", "if (before.is_isolated != cluster.is_isolated)", "if (false)"),
+    ("a return begins a doubt", "machine", "if (news.has_return) on_return();", ""),
+    ("the larger side keeps serving", "machine", "is_larger = roster_.is_larger();", "is_larger = false;"),
     ("being declared failed is reported", "machine", "held_.report_loss_everywhere();", ""),
-    ("being declared failed begins a doubt", "machine", "  begin_doubt(awaits_returns", "  if (false) begin_doubt(awaits_returns"),
-    ("such a doubt waits for the lost peers", "machine", "sides_.has_lost_peers() && !sides_.is_healing()", "false"),
-    ("a doubt voids earlier rounds", "machine", "survey_.restart(earliest_end);",
-     "if (earliest_end != instant{}) survey_.restart(earliest_end);"),
-    ("a drain waits until nobody may send", "machine", "!has_homeless &&\n              survey_.has_no_senders()", "!has_homeless"),
-    ("a peer's outdated record counts as sending", "survey", "is_outdated || held_", "held_"),
-    ("a transfer in progress counts as sending", "survey", " || sender_.is_sending_to(from)", ""),
-    ("a conclusion requires equal views", "survey", "report.view() != view_checksum_ || ", ""),
-    ("a conclusion requires two rounds", "survey", "if (found && previous_ && previous_->versions == found->versions) {",
-     "if (found && (previous_ = found)) {"),
-    ("a conclusion is only for an unchanged view", "survey", "std::ranges::find(poll.concluded(), version_) != poll.concluded().end()",
-     "!poll.concluded().empty()"),
-    ("a holder's response renews the wait", "survey", "std::ranges::any_of(report.moving(), is_awaited)) renew", "false) renew"),
-    ("an owner gives up on unresponsive peers", "survey", "held_.conclude({}, side_of(witnesses));", ""),
-    ("one member surveys for all", "survey", "std::max(next, others_survey_until_)", "next"),
-    ("a refused transfer is taken back", "sender", "held_.install(transfer, milliseconds(0));", "{}"),
-    ("a sender gives up on an unresponsive peer", "sender", "context_.time_since(*to.unanswered_since) >= max_silence", "false"),
-    ("a sender gives up on a peer without the map", "sender", "if (!result.declined.empty())", "if (false)"),
-    ("a sender gives up on a failed peer", "sender", "!context_.cluster.peers.contains(peer);", "false;"),
-    ("an old ticket is renewed", "sender", "context_.now >= to.responded_at + max_silence", "false"),
-    ("chunks shrink after a timeout", "sender", "to.chunk_size / 8", "to.chunk_size"),
-    ("only the owner accepts a transfer", "receiver", "return held_.owns(each.number());", "return each.number() < 8;"),
-    ("a repeated chunk gets the same verdict", "receiver", "chunk.transfer() > from.transfer",
-     "chunk.transfer() > from.transfer || from.size == 0"),
-    ("the shortest delay sets the clock offset", "receiver", "std::min(from.clock_offset, ", "std::min(milliseconds::max(), "),
-    ("a stalled transfer is refused", "receiver", "each.size == 0 || ", "true || "),
+    ("being declared failed begins a doubt", "machine", "held_.distrust(trust::doubted, 1);", ""),
+    ("a drain waits until nobody may send", "machine", "unsent == 0 && survey_.has_no_senders()", "unsent == 0"),
+    ("a drain waits until its backups are replaced", "machine", " && !audit_.has_needed_backup()", ""),
+    ("a peer with another ring leaves the question open", "peers/survey", "if (owner != requester) return finding::unsettled;", ""),
+    ("a holder says so", "peers/survey", "if (at.holds() || at.transit != 0) return finding::held;", ""),
+    ("so does one that has just passed the segment on", "peers/survey", "if (may_be_elsewhere &&", "if (false &&"),
+    ("a keeper shows its backup", "peers/survey", "return is_news &&", "return false &&"),
+    ("a round needs every report", "peers/survey", "is_valid = is_complete && ", "is_valid = "),
+    ("a round asks whoever may have had the segment", "peers/survey", " && has_asked_all(reports, result)", ""),
+    ("a peer's outdated record counts as sending", "peers/survey", "set_may_send(is_outdated || ", "set_may_send("),
+    ("a witness must have known us throughout", "peers/survey", "if (std::cmp_less_equal(report.known_for()", "if (false && std::cmp_less_equal(report.known_for()"),
+    ("a witness ends a pause's doubt", "peers/survey", "held_.revise(trust::paused, trust::sure);", ""),
+    ("a holder's report renews the wait", "peers/survey", "if (found == finding::held || found == finding::backup)", "if (false)"),
+    ("an owner gives up on silent peers", "peers/survey", " || waited >= max_silence)", ")"),
+    ("urgent segments go first", "peers/mover", "while (!urgent.empty() &&", "while (false &&"),
+    ("a commit keeps its segment here", "peers/mover", "!mirror_.is_committing(segment) && ", ""),
+    ("a sender gives up on a peer without the map", "peers/mover", "if (to.can == link::ability::no_map)", "if (false)"),
+    ("a sender gives up on a silent peer", "peers/mover", "if (is_cut_off_from(owner)) abandon", "if (false) abandon"),
+    ("only the owner accepts a token", "peers/intake", "if (!held_[segment].is_owned) return from", "if (false) return from"),
+    ("a failed member's session ends", "peers/intake", "if (from.process != 0 && roster_.name_of(from.process) == nullptr) close(id);", ""),
+    ("a keeper rejects a holder that lacks its changes", "peers/intake", " || !content.past.clock.covers(kept))", ")"),
+    ("a keeper rejects a holder with another ring", "peers/intake", "if (last.owner() != context_.cluster.owner_of(segment))", "if (false)"),
+    ("a renewal needs the objects", "peers/intake", "if (!kept.covers(content.past.clock))", "if (false)"),
+    ("a backup stays until another exists", "peers/intake", " && mirror_.needs_no_other_backup(segment))", ")"),
+    ("a backup with news is fetched", "peers/intake", "return from.reply.add_wanted(segment);", "return;"),
+    ("the keeper is in another zone", "peers/mirror", "peer->second.zone == zone) continue;", "false) continue;"),
+    ("a partitioned zone confirms nothing", "peers/mirror", "  if (is_cut_off) return nullptr;", ""),
+    ("a silent keeper is replaced", "peers/mirror", "if (!to.is_silent) return &to;", "return &to;"),
+    ("a slow keeper's backlog is limited", "peers/mirror", "if (to.backlog >= context_.bounds.backlog) {", "if (false) {"),
+    ("a commit waits for its own change", "peers/mirror", "return each.stamp <= stamp;", "return true;"),
+    ("a commit fails if a merge has undone it", "peers/mirror", "if (has_lost_changes) finish", "if (false) finish"),
 ]
 
 
@@ -85,14 +96,14 @@ def main(copy):
         subprocess.run([*compiler, "-c", path, "-o", copy / f"{path.stem}.o"], check=True)
 
     def tests_pass():
-        subprocess.run([*compiler, *copy.glob("*.o"), library, *libraries, "-o", copy / "tests"], check=True)
+        subprocess.run([*compiler, *sorted(copy.glob("*.o")), library, *libraries, "-o", copy / "tests"], check=True)
         try:
-            return subprocess.run([copy / "tests", "--abort"], capture_output=True, timeout=300).returncode == 0
+            return subprocess.run([copy / "tests", "--abort"], capture_output=True, timeout=900).returncode == 0
         except subprocess.TimeoutExpired:
             return False
 
     (copy / "main.cpp").write_text("#define CATCH_CONFIG_MAIN\n#include <catch2/catch.hpp>\n")
-    for path in copy / "main.cpp", HERE / "machine_test.cpp", HERE / "random_runs_test.cpp", HERE / "simulator.cpp":
+    for path in copy / "main.cpp", *(HERE / name for name in TESTS):
         compile_file(path)
     for name in {rule[1] for rule in RULES}:
         compile_file(sources / f"{name}.cpp")
@@ -102,7 +113,7 @@ def main(copy):
     for rule, name, code, replacement in RULES:
         if sys.argv[2:] and not any(part in rule for part in sys.argv[2:]):
             continue
-        path, compiled = sources / f"{name}.cpp", copy / f"{name}.o"
+        path, compiled = sources / f"{name}.cpp", copy / f"{pathlib.Path(name).name}.o"
         text, original = path.read_text(), compiled.read_bytes()
         assert text.count(code) == 1, f"{name}.cpp has the code of the rule \"{rule}\" {text.count(code)} times"
         path.write_text(text.replace(code, replacement))

@@ -6,7 +6,7 @@ lifering_test(swim
     forgery_test.cpp bootstrap_test.cpp identity_test.cpp
     flap_damping_test.cpp hostile_test.cpp isolation_test.cpp join_test.cpp lifeguard_test.cpp membership_test.cpp
     metadata_test.cpp name_conflict_test.cpp paper_test.cpp partition_test.cpp prober_test.cpp reconnect_test.cpp
-    repair_test.cpp seedless_test.cpp stall_test.cpp tombstone_test.cpp update_test.cpp
+    repair_test.cpp seedless_test.cpp stall_test.cpp tombstone_test.cpp update_test.cpp watch_test.cpp
     modules/bounds_test.cpp modules/gossip_queue_test.cpp modules/local_health_test.cpp modules/member_table_test.cpp
     modules/overload_test.cpp modules/packet_test.cpp modules/record_test.cpp modules/suspicion_test.cpp
     application/agreement_test.cpp application/broadcast_test.cpp application/user_message_test.cpp

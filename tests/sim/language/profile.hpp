@@ -11,7 +11,11 @@ namespace lifering::sim {
 
 /// `lan`, `wan` and `local` are lifering's presets.
 struct profile {
-  swim::config machine;
+  swim::config machine = [] {
+    swim::config of_sockets;
+    of_sockets.has_watches = true;
+    return of_sockets;
+  }();
   network_options network;  ///< The network latency that suits this profile.
 };
 

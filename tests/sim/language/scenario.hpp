@@ -37,6 +37,8 @@ struct scenario_action {
     restart,      ///< `flag`: at a new address.
     readdress,    ///< While running; `flag`: unnoticed by the member.
     stale_flows,  ///< See network::make_flows_stale().
+    reset,        ///< The members' open connections are reset.
+    close,        ///< They are closed in order.
     leave,
     set_weight,
     metadata,
@@ -129,6 +131,7 @@ struct scenario {
   member_set joining;
   /// These members start in the phase `joining`, and call serve_when_joined().
   member_set serving_when_joined;
+  member_set proxied;  ///< The connections of these members lead through a proxy.
   member_set seeds{1};
   bool is_encrypted = false;
   std::string profile_name = "lan";

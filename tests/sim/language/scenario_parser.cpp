@@ -161,6 +161,8 @@ scenario_action read_action(line_reader& line) {
     result.flag = line.accept("unnoticed");
   } else if (verb == "stale-flows") {
     simple(kind::stale_flows);
+  } else if (verb == "reset" || verb == "close") {
+    simple(verb == "reset" ? kind::reset : kind::close);
   } else if (verb == "leave") {
     simple(kind::leave);
   } else if (verb == "weight") {
@@ -364,6 +366,8 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
     to.absent = line.take_members();
   } else if (word == "joining") {
     to.joining = line.take_members();
+  } else if (word == "proxied") {
+    to.proxied = line.take_members();
   } else if (word == "serve-when-joined") {
     to.serving_when_joined = line.take_members();
   } else if (word == "encrypted") {
@@ -483,6 +487,7 @@ void check_whole(const scenario& given, const lines_seen& seen) {
   for (const auto& [word, targets] : {std::pair{"absent", &given.absent},
                                       {"seeds", &given.seeds},
                                       {"joining", &given.joining},
+                                      {"proxied", &given.proxied},
                                       {"serve-when-joined", &given.serving_when_joined}}) {
     const auto line = seen.settings.find(word);
     if (line != seen.settings.end() && targets->greatest() > given.member_count) {

@@ -39,6 +39,7 @@ std::string settings_text(const scenario& from) {
   if (from.joining != member_set{}) text.append("joining ").append(from.joining.to_string() + '\n');
   if (from.serving_when_joined != member_set{})
     text.append("serve-when-joined ").append(from.serving_when_joined.to_string() + '\n');
+  if (from.proxied != member_set{}) text.append("proxied ").append(from.proxied.to_string() + '\n');
   if (from.is_encrypted) text.append("encrypted\n");
   if (network.loss != 0) text.append("loss ").append(probability_text(network.loss) + '\n');
   if (network.duplicate != 0) {
@@ -122,6 +123,10 @@ std::string to_text(const scenario_action& from) {
       return text.append("readdress ").append(targets).append(from.flag ? " unnoticed" : "");
     case kind::stale_flows:
       return text.append("stale-flows ").append(targets);
+    case kind::reset:
+      return text.append("reset ").append(targets);
+    case kind::close:
+      return text.append("close ").append(targets);
     case kind::leave:
       return text.append("leave ").append(targets);
     case kind::set_weight:

@@ -31,6 +31,7 @@ class member_wire {
   void send(const swim::send_datagram& what, const swim::packet& content);
   void send(swim::stream_id stream, const swim::packet& content);
   void open(const swim::open_stream& what);
+  void hold(swim::stream_id stream);
   void close(swim::stream_id stream);
 
   // What arrives. Each passes an input to the member, which may end and destroy this object.

@@ -47,6 +47,27 @@ void streams::send(member_id member, swim::stream_id stream, std::span<const std
   queue(at.of, at.side, item_kind::frame, frame);
 }
 
+void streams::hold(member_id member, swim::stream_id stream) {
+  const auto found = ends_.find({member, stream});
+  if (found != ends_.end()) found->second.of->ends[found->second.side].is_watch = true;
+}
+
+std::uint64_t streams::path(member_id member, swim::stream_id stream) const {
+  const end_ref& at = ends_.at({member, stream});
+  return is_proxied(*at.of) && at.side == 1 ? 2 : 1;
+}
+
+void streams::end_all(member_id member, bool is_orderly) {
+  for (auto next = ends_.lower_bound({member, swim::stream_id{0}}); next != ends_.end() && next->first.first == member; ++next) {
+    const connection_ptr& which = next->second.of;
+    if (!which->ends[1].listening || std::exchange(which->is_broken, true)) continue;
+    const bool is_reset = !is_orderly && !is_proxied(*which);
+    const std::error_code error = is_reset ? std::make_error_code(std::errc::connection_reset) : std::error_code();
+    for (const int side : {0, 1})
+      clock_.after(network_.draw_latency(), [this, which, side, error] { end_side(which, side, error); });
+  }
+}
+
 void streams::close(member_id member, swim::stream_id stream) {
   const auto found = ends_.find({member, stream});
   if (found == ends_.end()) return;
@@ -61,8 +82,10 @@ void streams::process_ended(member_id member, presence left_behind) {
   while (next != ends_.end() && next->first.first == member) {
     const end_ref at = next->second;
     next = ends_.erase(next);
-    at.of->ends[at.side].listening = false;
-    if (left_behind == presence::port_closed) reset_other(at.of, at.side);
+    end& own = at.of->ends[at.side];
+    own.listening = false;
+    if (left_behind != presence::port_closed) continue;
+    own.is_watch && own.outgoing.empty() ? close_other(at.of, at.side, 0) : reset_other(at.of, at.side);
   }
 }
 
@@ -180,6 +203,7 @@ void streams::deliver_in_order(const connection_ptr& which, int side) {
 void streams::arrive(const connection_ptr& which, int side, item& what) {
   const int other = 1 - side;
   end& receiver = which->ends[other];
+  if (which->is_broken) return;
   if (!alive(*which, other)) {
     if (hosts_.at(side == 0 ? which->to : which->from) == presence::port_closed) {
       reset_other(which, other);
@@ -241,9 +265,23 @@ void streams::reset_other(const connection_ptr& which, int side) {
   });
 }
 
+void streams::close_other(const connection_ptr& which, int side, unsigned attempt) {
+  constexpr unsigned max_attempts = 8;  // Linux's tcp_orphan_retries.
+  const end& from = which->ends[side];
+  const end& to = which->ends[1 - side];
+  if (!to.listening || attempt == max_attempts || hosts_.at(side == 0 ? which->from : which->to) == presence::unreachable)
+    return;
+  const auto on_link = network_.passes(from.member, to.member) ? network_.cross_link(from.member, to.member, 0) : std::nullopt;
+  if (!on_link) {
+    return clock_.after(doubled(segment_timeout, attempt), [this, which, side, attempt] { close_other(which, side, attempt + 1); });
+  }
+  clock_.at(std::max(clock_.now() + network_.draw_latency() + *on_link, from.last_arrival),
+            [this, which, side] { end_side(which, 1 - side, {}); });
+}
+
 void streams::expire_after(const connection_ptr& which, int side, duration deadline) {
   clock_.after(deadline, [this, which, side] {
-    if (!which->ends[side].listening || !alive(*which, side)) return;
+    if (!which->ends[side].listening || which->ends[side].is_watch || !alive(*which, side)) return;
     ++counters_.timed_out;
     end_side(which, side, make_error_code(errc::timed_out));
     reset_other(which, side);

@@ -2,8 +2,8 @@
 //
 // A lost SYN or SYN-ACK costs 1 s, doubling; a lost segment 200 ms, doubling. Cuts block a stream
 // in both directions, since the acknowledgements don't come back either. A paused process's kernel
-// still accepts and receives. A process that exits resets its streams; a host that is powered off
-// sends nothing, and its streams end at their deadline.
+// still accepts and receives. A process that exits resets its streams, but closes its watches in order,
+// since they are idle. A host that is powered off sends nothing, and its streams end at their deadline.
 #pragma once
 
 #include <cstdint>
@@ -56,10 +56,18 @@ class streams {
 
   void open(member_id member, swim::stream_id stream, const endpoint& to, duration deadline);
   void send(member_id member, swim::stream_id stream, std::span<const std::uint8_t> frame);
+  /// Removes the deadline of a watch.
+  void hold(member_id member, swim::stream_id stream);
+  /// See swim::stream_opened::path.
+  std::uint64_t path(member_id member, swim::stream_id stream) const;
   /// After the frames sent before. The closing side receives no further events.
   void close(member_id member, swim::stream_id stream);
   /// The process of `member` ended; to be called after hosts::stop().
   void process_ended(member_id member, presence left_behind);
+  /// Something on the path ends the member's established connections, at both ends.
+  void end_all(member_id member, bool is_orderly);
+
+  member_set proxied;  ///< See scenario::proxied.
 
   const stream_counters& counters() const noexcept { return counters_; }
   std::size_t open_ends() const noexcept { return ends_.size(); }
@@ -79,6 +87,7 @@ class streams {
     std::uint32_t process_number = 0;
     swim::stream_id id{};
     bool listening = false;  // The process still gets the events of this stream.
+    bool is_watch = false;
     std::deque<std::shared_ptr<item>> outgoing;
     time_point last_arrival;
   };
@@ -87,6 +96,7 @@ class streams {
     endpoint to;
     endpoint from;
     bool established = false;
+    bool is_broken = false;  // By end_all(). Nothing more arrives.
   };
   using connection_ptr = std::shared_ptr<connection>;
   struct end_ref {
@@ -107,6 +117,11 @@ class streams {
   void accept(const connection_ptr& which);
   void end_side(const connection_ptr& which, int side, std::error_code error);
   void reset_other(const connection_ptr& which, int side);
+  /// The kernel of `side` closes an idle stream. It repeats a lost FIN.
+  void close_other(const connection_ptr& which, int side, unsigned attempt);
+  bool is_proxied(const connection& which) const noexcept {
+    return proxied.contains(which.ends[0].member) || proxied.contains(which.ends[1].member);
+  }
   void expire_after(const connection_ptr& which, int side, duration deadline);
   bool alive(const connection& which, int side) const noexcept;
 

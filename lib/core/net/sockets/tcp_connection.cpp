@@ -8,10 +8,13 @@
 #include <asio/buffer.hpp>
 #include <asio/write.hpp>
 #include <optional>
+#include <string>
+#include <string_view>
 #include <utility>
 
 #include "base/system/sockets.hpp"
 #include "net/address.hpp"
+#include "swim/values/record.hpp"
 
 namespace lifering::net {
 namespace {
@@ -160,11 +163,30 @@ void tcp_connection::tune_for_pool(std::size_t bytes, std::chrono::milliseconds 
   const auto timeout_ms = static_cast<unsigned>(timeout.count());
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
                sizeof timeout_ms);
+  keep_alive();
+}
+
+void tcp_connection::keep_alive() {
   // Firewalls and NAT gateways forget idle connections, some after only 30 s.
   constexpr int idle_seconds = 20;
   ::setsockopt(socket_.native_handle(), SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPIDLE, &idle_seconds,
                sizeof idle_seconds);
+  constexpr int retry_seconds = 3;
+  ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPINTVL, &retry_seconds, sizeof retry_seconds);
+}
+
+std::uint64_t tcp_connection::path() const {
+  std::error_code local_error;
+  std::error_code remote_error;
+  const auto local = socket_.local_endpoint(local_error);
+  const auto remote = socket_.remote_endpoint(remote_error);
+  if (local_error || remote_error) return 0;
+  const auto hash_of = [](const endpoint& end) {
+    const std::string_view bytes(reinterpret_cast<const char*>(end.bytes.data()), end.bytes.size());
+    return swim::hash_bytes(std::string(bytes) + std::to_string(end.port));
+  };
+  return hash_of(from_asio(local)) + hash_of(from_asio(remote));
 }
 
 int tcp_connection::release_socket() {

@@ -36,6 +36,8 @@ class tcp_connection final : public connection {
   void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override;
   std::size_t try_write(std::span<const std::uint8_t> bytes) override;
   void tune_for_pool(std::size_t bytes, std::chrono::milliseconds timeout) override;
+  void keep_alive() override;
+  std::uint64_t path() const override;
   int release_socket() override;
   void end_sending() override;
   void close() override;

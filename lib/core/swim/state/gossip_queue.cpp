@@ -17,6 +17,7 @@ update gossip_queue::entry::next_update() const {
   update result{.kind = kind, .record = record, .incarnation = incarnation};
   result.accuser_count = accuser_count;
   result.is_forced = is_forced;
+  result.has_exited = has_exited;
   if (!accusers.empty()) accusers[times_sent % accusers.size()].write_to(result);
   return result;
 }
@@ -36,6 +37,7 @@ void gossip_queue::put(member_index target, gossip_class kind, const update& ite
   added->times_sent = 0;
   added->kind = item.kind;
   added->is_forced = item.is_forced;
+  added->has_exited = item.has_exited;
   added->urgency = static_cast<std::uint8_t>(kind);
   added->accusers.clear();
   if (!item.accuser.empty()) {

@@ -73,6 +73,7 @@ class gossip_queue {
     std::uint16_t times_sent = 0;
     update_kind kind{};
     bool is_forced = false;
+    bool has_exited = false;
     std::uint8_t urgency = 0;  ///< The update's gossip_class as a number; 0 is the most urgent.
 
     /// The update to send next. Successive transmissions name different accusers.

@@ -9,9 +9,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	mathrand "math/rand"
-	"net"
 	"os"
 	"strings"
 	"sync"
@@ -25,9 +23,6 @@ import (
 var (
 	size  = flag.Int("n", 100, "members")
 	idle  = flag.Int("idle", 15, "seconds of idling that are measured")
-	kills = flag.Int("kills", 3, "members that end, one after the other")
-	mute  = flag.Int("mute", 0, "further ones, whose hosts are unresponsive afterwards")
-	mass  = flag.Int("mass", 0, "members that end together")
 	port  = flag.Int("port", 20000, "first port")
 	limit = flag.Int("limit", 120, "seconds that anything is waited for")
 
@@ -38,7 +33,7 @@ var (
 type witness struct {
 	sync.Mutex
 	present int
-	lost    map[string]time.Time
+	lost    int
 }
 
 func (w *witness) NotifyJoin(*memberlist.Node) {
@@ -49,13 +44,11 @@ func (w *witness) NotifyJoin(*memberlist.Node) {
 
 func (w *witness) NotifyUpdate(*memberlist.Node) {}
 
-func (w *witness) NotifyLeave(node *memberlist.Node) {
+func (w *witness) NotifyLeave(*memberlist.Node) {
 	w.Lock()
 	defer w.Unlock()
 	w.present--
-	if _, known := w.lost[node.Name]; !known {
-		w.lost[node.Name] = time.Now()
-	}
+	w.lost++
 }
 
 func (w *witness) sees() int {
@@ -67,10 +60,6 @@ func (w *witness) sees() int {
 type testbed struct {
 	members   []*memberlist.Memberlist
 	witnesses []*witness
-	ended     map[string]bool
-	next      int
-	// The ports of unresponsive members. Without a reference, the garbage collector would close them.
-	openPorts []io.Closer
 }
 
 func nameOf(i int) string { return fmt.Sprintf("node-%04d", i) }
@@ -81,7 +70,7 @@ func say(line map[string]interface{}) {
 }
 
 func build() *testbed {
-	v := &testbed{ended: map[string]bool{}, next: *size}
+	v := &testbed{}
 	key := make([]byte, 32)
 	rand.Read(key)
 	for i := 0; i < *size; i++ {
@@ -92,7 +81,7 @@ func build() *testbed {
 		if *encryption != 0 {
 			config.SecretKey = key
 		}
-		w := &witness{lost: map[string]time.Time{}}
+		w := &witness{}
 		config.Events = w
 		member, err := memberlist.Create(config)
 		if err != nil {
@@ -136,14 +125,6 @@ func waitUntilIdle() {
 	time.Sleep(time.Duration(14000+mathrand.Intn(1000)) * time.Millisecond)
 }
 
-func (v *testbed) keepOpen(port io.Closer, err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	v.openPorts = append(v.openPorts, port)
-}
-
 func (v *testbed) rest() {
 	waitUntilIdle()
 	used := processor()
@@ -156,58 +137,11 @@ func (v *testbed) rest() {
 		"rss_kib": resident() / float64(*size)})
 }
 
-// Stops members; optionally leaves their ports open but unresponsive; waits until every survivor knows.
-func (v *testbed) end(what string, count int, unresponsive bool) {
-	waitUntilIdle()
-	since := time.Now()
-	var victims []string
-	for i := 0; i < count; i++ {
-		v.next--
-		victims = append(victims, nameOf(v.next))
-		v.ended[nameOf(v.next)] = true
-		v.members[v.next].Shutdown()
-		if unresponsive {
-			address := fmt.Sprintf("127.0.0.1:%d", *port+v.next)
-			v.keepOpen(net.ListenPacket("udp", address))
-			v.keepOpen(net.Listen("tcp", address))
-		}
-	}
-	first, last, all := 0.0, 0.0, false
-	for !all && time.Since(since) < time.Duration(*limit)*time.Second {
-		time.Sleep(2 * time.Millisecond)
-		first, last, all = float64(*limit), 0, true
-		for i, w := range v.witnesses {
-			if v.ended[nameOf(i)] {
-				continue
-			}
-			w.Lock()
-			for _, victim := range victims {
-				when, known := w.lost[victim]
-				all = all && known
-				if s := when.Sub(since).Seconds(); known {
-					if s < first {
-						first = s
-					}
-					if s > last {
-						last = s
-					}
-				}
-			}
-			w.Unlock()
-		}
-	}
-	say(map[string]interface{}{"what": what, "size": count, "first_s": first, "all_s": last, "complete": all})
-}
-
 func (v *testbed) close() {
 	wrong := 0
-	for i, w := range v.witnesses {
+	for _, w := range v.witnesses {
 		w.Lock()
-		for name := range w.lost {
-			if !v.ended[nameOf(i)] && !v.ended[name] {
-				wrong++
-			}
-		}
+		wrong += w.lost
 		w.Unlock()
 	}
 	say(map[string]interface{}{"what": "end", "wrong_failures": wrong})
@@ -251,23 +185,10 @@ func resident() (kib float64) {
 
 func main() {
 	flag.Parse()
-	if *size < 2 || *kills+*mute+*mass >= *size {
-		fmt.Fprintln(os.Stderr, "one member has to see the others end")
-		os.Exit(2)
-	}
 	v := build()
 	v.join()
 	if *idle > 0 {
 		v.rest()
-	}
-	for i := 0; i < *kills; i++ {
-		v.end("crash", 1, false)
-	}
-	for i := 0; i < *mute; i++ {
-		v.end("mute", 1, true)
-	}
-	if *mass > 0 {
-		v.end("mass", *mass, false)
 	}
 	v.close()
 }

@@ -1,4 +1,4 @@
-// One member of hashicorp/memberlist on loopback, which prints its events like lifering-agent.
+// One member of hashicorp/memberlist, which prints its events like lifering-agent.
 package main
 
 import (
@@ -13,6 +13,7 @@ import (
 
 var (
 	name = flag.String("name", "", "the member's name")
+	bind = flag.String("bind", "127.0.0.1", "the address to listen on")
 	port = flag.Int("port", 7946, "the port to listen on")
 	seed = flag.String("join", "", "the address of the seed")
 )
@@ -20,7 +21,8 @@ var (
 type eventPrinter struct{}
 
 func printEvent(kind string, node *memberlist.Node) {
-	fmt.Printf("{\"event\":%q,\"member\":{\"name\":%q}}\n", kind, node.Name)
+	now := float64(time.Now().UnixMicro()) / 1e6
+	fmt.Printf("{\"event\":%q,\"t\":%f,\"member\":{\"name\":%q}}\n", kind, now, node.Name)
 }
 
 func (eventPrinter) NotifyJoin(node *memberlist.Node)  { printEvent("joined", node) }
@@ -31,7 +33,7 @@ func main() {
 	flag.Parse()
 	config := configurations.Selected()
 	config.Name = *name
-	config.BindAddr = "127.0.0.1"
+	config.BindAddr = *bind
 	config.BindPort, config.AdvertisePort = *port, *port
 	config.Events = eventPrinter{}
 	member, err := memberlist.Create(config)

@@ -146,6 +146,7 @@ class digest {
   void add_fields(const send_datagram& x) { add(x.to, x.recipient); }
   void add_fields(const open_stream& x) { add(x.stream, x.to, x.deadline); }
   void add_fields(const send_frame& x) { add(x.stream); }
+  void add_fields(const hold_stream& x) { add(x.stream); }
   void add_fields(const close_stream& x) { add(x.stream); }
   void add_fields(const resolve_seed& x) { add(x.seed); }
   void add_fields(const member_changed& x) { add(x.kind, x.record, x.incarnation, x.state); }
