@@ -1,8 +1,8 @@
 // Computes which cache server nginx's consistent hashing selects for a URL, so that a purge request
 // needs to go to only that server.
-#include <iostream>
 #include <lifering/compat.hpp>
 #include <lifering/ring.hpp>
+#include <print>
 
 int main() {
   // upstream caches {
@@ -13,5 +13,5 @@ int main() {
   ring.assign({{"10.0.0.1:80"}, {"10.0.0.2:80"}, {"10.0.0.3:80", 2}});
 
   for (const char* url : {"/logo.png", "/app.js?v=7", "/video/intro.mp4", "/index.html"})
-    std::cout << "purge " << url << " on " << ring.owner(url).value() << '\n';
+    std::println("purge {} on {}", url, ring.owner(url).value());
 }

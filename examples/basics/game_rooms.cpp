@@ -2,12 +2,12 @@
 #include <algorithm>
 #include <chrono>
 #include <cstddef>
-#include <iostream>
 #include <lifering/handoff_map.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 #include <map>
 #include <mutex>
+#include <print>
 #include <sstream>
 #include <string>
 #include <thread>
@@ -91,7 +91,7 @@ struct server {
 bool create(server& at, const std::string& key) {
   auto held = at.rooms.lock(key);
   if (!held) return false;
-  if (!held->has_value()) held->emplace();
+  held->get_or_emplace();
   return static_cast<bool>(held->commit());
 }
 
@@ -102,7 +102,9 @@ int main() {
   for (const char* name : {"a", "b", "c"})
     servers.emplace_back(network.options(name)).cluster.start().or_throw();
   for (int number = 0; number < 30; ++number) {
-    const auto creates = [number](server& at) { return create(at, "room-" + std::to_string(number)); };
+    const auto creates = [number](server& at) {
+      return create(at, "room-" + std::to_string(number));
+    };
     if (!eventually([&] { return std::ranges::any_of(servers, creates); })) return 1;
   }
 
@@ -112,12 +114,15 @@ int main() {
     const auto all_play = [&] {
       playing = 0;
       for (server& each : servers) {
-        const auto count = [&](std::string_view, const room& game) { playing += game.ends_at > began + 100 ? 1U : 0U; };
+        const auto count = [&](std::string_view, const room& game) {
+          playing += game.ends_at > began + 100 ? 1U : 0U;
+        };
         if (!each.rooms.for_each(count) || each.rooms.stats().unprotected > 0) return false;
       }
       return playing == 30;
     };
-    if (eventually(all_play)) std::cout << servers.size() << " members: " << playing << " rooms have begun another round\n";
+    if (eventually(all_play))
+      std::println("{} members: {} rooms have begun another round", servers.size(), playing);
   };
   report();
   servers.pop_back();  // Without a leave, this is a crash.

@@ -38,8 +38,7 @@ struct bank {
 
   long balance_of(const std::string& user) {
     auto held = accounts.lock(user).or_throw();  // Waits only for this user's other requests.
-    if (!held.has_value()) held.emplace(db.load(user));  // First use, moved or expired.
-    const long balance = held->balance;
+    const long balance = held.get_or_emplace([&] { return db.load(user); }).balance;
     held.commit();  // Unlocks. Without this call, the account is discarded.
     return balance;
   }

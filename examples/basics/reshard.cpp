@@ -2,9 +2,9 @@
 // Each row is stored with its key's hash, so a range of hashes is a range of an index.
 #include <cstdint>
 #include <functional>
-#include <iostream>
 #include <lifering/ring.hpp>
 #include <map>
+#include <print>
 #include <stdexcept>
 #include <string>
 
@@ -50,11 +50,11 @@ void verify(shard_map& shards, const lifering::hash_ring& ring) {
       if (ring.owner(row.id) != name) throw std::runtime_error(row.id + " is on the wrong shard");
       ++rows;
     });
-    std::cout << "  " << name << ": " << rows << " rows\n";
+    std::println("  {}: {} rows", name, rows);
     total += rows;
   }
   if (total != user_count) throw std::runtime_error("rows are missing");
-  std::cout << "  all " << total << " rows are on the correct shard\n";
+  std::println("  all {} rows are on the correct shard", total);
 }
 
 /// Adds a shard to the ring, and moves the rows that it now owns to it.
@@ -76,8 +76,7 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
   for (const auto& range : moves.ranges())
     shards.at(range.old_owner->name).erase(range.from, range.to);
 
-  std::cout << "adding " << name << " moved " << moved << " rows in " << moves.ranges().size()
-            << " ranges\n";
+  std::println("adding {} moved {} rows in {} ranges", name, moved, moves.ranges().size());
 }
 
 }  // namespace
@@ -96,12 +95,12 @@ int main() try {
     const std::string id = "user-" + std::to_string(i);
     shards.at(initial.owner(id)->name).insert({id, initial.token(id)});
   }
-  std::cout << "four shards\n";
+  std::println("four shards");
   verify(shards, ring);
 
   add_shard(shards, ring, "shard-5");
   verify(shards, ring);
 } catch (const std::exception& error) {
-  std::cerr << "reshard: " << error.what() << '\n';
+  std::println(stderr, "reshard: {}", error.what());
   return 1;
 }

@@ -1,8 +1,8 @@
 // Replicas on a roster of six names, of which only two run.
-#include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/testing.hpp>
+#include <print>
 #include <string>
 
 int main() {
@@ -23,6 +23,6 @@ int main() {
   const lifering::member_list members = cluster.members();
   for (const std::string& replica : roster.owners("apple", 3)) {
     const lifering::member* const running = members.find(replica);
-    std::cout << replica << ": " << (running != nullptr ? running->service : "down") << '\n';
+    std::println("{}: {}", replica, running != nullptr ? running->service : "down");
   }
 }

@@ -126,7 +126,7 @@ groups:
           summary: "Member {{ $labels.instance }} lost ownership of keys before it could persist them. Check its logs for the cause."
 
       - alert: LiferingObjectsLost
-        expr: increase(lifering_handoff_objects_lost_total[10m]) > 0
+        expr: increase(lifering_handoff_objects_lost_total[10m]) > 0 or increase(lifering_handoff_segments_lost_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Member {{ $labels.instance }} lost objects of the handoff map {{ $labels.map }}. Check its logs for the cause."

@@ -364,6 +364,7 @@ std::string to_string(Enum value) {
 }
 LIFERING_API std::string to_string(const server_id& server);
 LIFERING_API std::string to_string(const redis_slots::range& slots);
+using lifering::is_lifering_type;
 using lifering::operator<<;
 
 }  // namespace lifering::compat

@@ -86,6 +86,7 @@ inline std::string to_string(const request& req) {
 inline std::string to_string(const response& resp) {
   return std::to_string(resp.status) + ' ' + resp.body;
 }
+using lifering::is_lifering_type;
 using lifering::operator<<;
 
 /// Reads a bearer token from a file that contains a single word. The file requires the same

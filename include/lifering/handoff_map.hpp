@@ -6,7 +6,7 @@
 //
 //     auto held = tenants.lock(key);  // Waits for the object.
 //     if (!held) return route_again_or_fail(held.error());  // For example errc::not_owner.
-//     tenant& found = held->has_value() ? **held : held->emplace();
+//     tenant& found = held->get_or_emplace();
 //
 // **Each object has a backup on another member, so it survives the crash, pause or isolation of any
 // one member or zone. A change for which commit() has succeeded is never undone by such a fault.
@@ -38,8 +38,8 @@ struct LIFERING_API handoff_map_options {
   std::string name{};
 
   /// With this many keys on this member, 1 to 100 million, lock() rejects new ones. Objects that
-  /// arrive from other members are always accepted, and backups don't count. The map allocates 32 bytes per unit of capacity
-  /// in advance. Limit the size of your keys and objects yourself.
+  /// arrive from other members are always accepted, and backups don't count. The map allocates 32
+  /// bytes per unit of capacity in advance. Limit the size of your keys and objects yourself.
   std::size_t capacity = 100'000;
 
   /// An object is removed when its key has not been locked for this long, on any member. That
@@ -70,9 +70,12 @@ template <class T>
 struct departure_function : std::function<void(std::string_view, T&, handoff_departure)> {
   using std::function<void(std::string_view, T&, handoff_departure)>::function;
 
+  /// From a function that takes no reason.
   template <std::invocable<std::string_view, T&> Function>
   departure_function(Function function)
-      : departure_function([function](std::string_view key, T& object, handoff_departure) mutable { function(key, object); }) {}
+      : departure_function([function](std::string_view key, T& object, handoff_departure) mutable {
+          function(key, object);
+        }) {}
 };
 
 /// How objects travel between members. Only `save` and `restore` are required. The functions run on
@@ -139,6 +142,13 @@ class [[nodiscard]] handoff_lock {
     return locked().object.emplace(std::forward<Arguments>(arguments)...);
   }
 
+  /// The object. If it is absent, this first constructs it from the arguments, or from the result
+  /// of a single function.
+  template <class... Arguments>
+  T& get_or_emplace(Arguments&&... arguments) {
+    return state_detail::get_or_emplace<T>(*this, std::forward<Arguments>(arguments)...);
+  }
+
   /// Removes the object, if any. The key stays locked.
   void erase() noexcept { locked().parent->erase(locked()); }
 
@@ -154,7 +164,9 @@ class [[nodiscard]] handoff_lock {
   /// Accesses a member of value().
   T* operator->() const { return std::addressof(value()); }
   /// The object, or null. If a lock only peeks, its end needn't call `save` to look for a change.
-  const T* peek() const noexcept { return locked().object ? std::addressof(*entry_->object) : nullptr; }
+  const T* peek() const noexcept {
+    return locked().object ? std::addressof(*entry_->object) : nullptr;
+  }
 
   /// The object, or its absence, reflects every lock of this key within this time, on any member.
   /// It restarts when the cluster starts, and whenever a change in the key's ring segment may have
@@ -206,7 +218,8 @@ class [[nodiscard]] handoff_lock {
 
   entry& locked() const noexcept {
     if (!entry_)
-      state_detail::abort_with("lifering: a handoff_lock was used after unlock(), commit() or a move\n");
+      state_detail::abort_with(
+          "lifering: a handoff_lock was used after unlock(), commit() or a move\n");
     return *entry_;
   }
 

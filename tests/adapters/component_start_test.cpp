@@ -47,7 +47,7 @@ struct scene {
     options given = network.options("a");
     given.placement.segment_bits = 10;
     given.service = lifering_test::own_host() + ":18080";
-    given.control_token = "a token of a test";
+    given.control_token = "the-token-of-a-test";
     given.control = control;
     return given;
   }

@@ -18,9 +18,9 @@
 #include <list>
 
 #include "echo.grpc.pb.h"
-#include "raw_grpc.hpp"
 #include "internal/member_diagnostics.hpp"
 #include "internal/operator_commands.hpp"
+#include "raw_grpc.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
 #include "support/assertions/thrown_by.hpp"

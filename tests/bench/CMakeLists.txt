@@ -58,6 +58,9 @@ if(TARGET hello_protocol AND TARGET bench_shards AND TARGET bench_clients AND TA
     LINKS hello_protocol lifering::cache lifering::client lifering::compat lifering::control lifering::grpc lifering::http
       lifering::ownership lifering::testing)
 endif()
+if(lifering_httplib_FOUND)
+  lifering_program(redis_limiter SOURCES survey/redis_limiter.cpp LINKS PkgConfig::lifering_httplib)
+endif()
 if(TARGET bench_member AND TARGET control_test AND NOT LIFERING_SANITIZE)
   lifering_add_test(control.large_cluster
     COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/components/control/large_cluster_test.py $<TARGET_FILE:bench_member>

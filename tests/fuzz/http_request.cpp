@@ -196,9 +196,11 @@ void run(bytes_view input) {
     return route(hop, 4096, input[1] / 2U, owners_secret);
   };
   check_output(at_owner(pass_hop(split.to_peer, input[0] + 1U)), whole.accepted);
-  const routed damaged = at_owner(pass_hop(split.to_peer, 4096, bytes, std::size_t{input[0]} * input[1]));
+  const routed damaged =
+      at_owner(pass_hop(split.to_peer, 4096, bytes, std::size_t{input[0]} * input[1]));
   LIFERING_CHECK(damaged.accepted.size() <= whole.accepted.size());
-  check_output(damaged, {whole.accepted.begin(), whole.accepted.begin() + std::ssize(damaged.accepted)});
+  check_output(damaged,
+               {whole.accepted.begin(), whole.accepted.begin() + std::ssize(damaged.accepted)});
   check_stranger(bytes, whole);
 }
 

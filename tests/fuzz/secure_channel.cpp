@@ -16,8 +16,7 @@ using keyring_ptr = std::shared_ptr<const keyring>;
 constexpr wire::channel_protocol fuzzed_protocol{"fuzz", "fuzz", 1, 1, 1, SIZE_MAX};
 constexpr int handshake_steps = 3;
 
-frames receive_all(wire::secure_channel& end, std::string_view bytes,
-                   std::size_t piece_size) {
+frames receive_all(wire::secure_channel& end, std::string_view bytes, std::size_t piece_size) {
   frames all;
   std::string unread;
   for (std::size_t at = 0; at < bytes.size(); at += piece_size) {

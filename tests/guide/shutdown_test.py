@@ -55,7 +55,7 @@ EXAMPLES = [
 
 
 def check_that_all_servers_are_listed():
-    server = re.compile(r"httplib::Server|grpc::ServerBuilder")
+    server = re.compile(r"httplib::Server|grpc::ServerBuilder|http_router router")
     programs = {path.stem for path in (ROOT / "examples").rglob("*.cpp") if server.search(path.read_text())}
     programs.remove("replicated_store")  # It serves only with two peers, so its own test checks its exits.
     listed = {example.program for example in EXAMPLES}

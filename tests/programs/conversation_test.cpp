@@ -55,7 +55,7 @@ TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   const auto version = run({"--version"});
   CHECK(version.code == 0);
   REQUIRE(version.out.size() == 1);
-  CHECK_THAT(version.out[0], Catch::Matchers::Matches("lifering-agent 0[.]1[.]0[+][0-9a-f]{8}"));
+  CHECK_THAT(version.out[0], Catch::Matchers::Matches("lifering-agent 0[.]2[.]0[+][0-9a-f]{8}"));
 }
 
 TEST_CASE(

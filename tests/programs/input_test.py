@@ -107,7 +107,7 @@ class Input(unittest.TestCase):
             ([], dict(PIN='["a", "b"]'), ["LIFERING_PIN", "commas"]),
             *(([], {name: value}, [value, "LIFERING_" + name, "brackets"]) for name, value in (
                 ("PIN", "[acme]"), ("PIN", "[]"), ("PIN", "('a',)"), ("SEEDS", "[10.0.0.1:7946]"), ("SEEDS", "[[::1]:1 [::2]:1]"),
-                ("ALLOW", "[fd00::/8]"), ("NAMED_SERVICE", "[a=h:1]"), ("KEY_FILE", "[/k]"), ("ZONE", "[a]"))),
+                ("ALLOW", "[fd00::/8]"), ("NAMED_SERVICE", "[a=h:1]"), ("KEY_FILE", "[/k]"))),
             (["--pin", "[a b]"], {}, ["[a b]", "brackets"]),
             ([], dict(config='pin = "[acme]"'), ["[acme]", "brackets"]),
             ([], dict(config="a." * 100_000 + "a = 1"), ["too many dots", "line 1"]),

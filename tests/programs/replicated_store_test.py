@@ -255,7 +255,7 @@ def missing_newcomer():
     """The rollout of a new roster stops at its first member until all new members run."""
     store = Store(SIX)
     store.next_roster = [*SIX, "a-2", "c-2"]
-    store.start("a-2")
+    store.processes["a-2"] = store.spawn("a-2")
     store.stop("b-0")
     store.processes["b-0"] = store.spawn("b-0")
     eventually(lambda: "all new members must be ready first" in store.log("b-0"), lambda: store.log("b-0"))

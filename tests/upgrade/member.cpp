@@ -78,7 +78,8 @@ int main() try {
       return response.set_header("Lifering-Key", key);
     }
     lifering::handoff_lock<long> counter = std::move(held).or_throw();
-    response.set_content(std::to_string(++(counter.has_value() ? *counter : counter.emplace(0))), "text/plain");
+    response.set_content(std::to_string(++(counter.has_value() ? *counter : counter.emplace(0))),
+                         "text/plain");
   });
 #endif
   const local_server local(server, 32);

@@ -175,7 +175,7 @@ class shop {
     // A former owner would have to load the cart again for each request that has waited.
     if (was_owner && !cluster_.owns(customer)) throw owner_changed{customer};
     auto held = std::move(locked).or_throw();
-    if (!held.has_value()) held.emplace(db_.load_cart(customer));
+    held.get_or_emplace([&] { return db_.load_cart(customer); });
     return held;
   }
 

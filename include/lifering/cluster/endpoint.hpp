@@ -44,3 +44,13 @@ inline std::string to_string(const endpoint& address) {
 }
 
 }  // namespace lifering
+
+/// Not keyed, so don't fill a hash table with addresses that untrusted clients choose.
+template <>
+struct std::hash<lifering::endpoint> {
+  std::size_t operator()(const lifering::endpoint& address) const noexcept {
+    const std::string_view bytes(reinterpret_cast<const char*>(address.bytes.data()),
+                                 address.bytes.size());
+    return std::hash<std::string_view>()(bytes) + address.port + (std::size_t{address.scope} << 16);
+  }
+};

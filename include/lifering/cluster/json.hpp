@@ -41,6 +41,7 @@ void to_json(Json& object, const member& subject) {
   object["phase"] = to_string(subject.phase);
   object["services"] = subject.services;
   object["version"] = subject.version;
+  if (subject.below_quorum) object["below_quorum"] = true;
 }
 
 /// The same for an event. "event" is its kind, and "t" its time in seconds since 1970.

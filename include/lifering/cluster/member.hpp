@@ -104,6 +104,9 @@ struct member {
   /// lifering's sources. Only for operators.
   std::string version{};
 
+  /// Whether it drains because it has lost its `options::quorum`. Only for operators.
+  bool below_quorum = false;
+
   /// Whether the member is alive or suspected.
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;

@@ -27,9 +27,15 @@ class LIFERING_API messenger {
 
   /// Registers a listener for all messages. Without one, messages are dropped.
   listener on_message(std::function<void(const message&)> function) const;
+  listener on_message(detail::move_only auto function) const {
+    return on_message(detail::shared_function(std::move(function)));
+  }
 
   /// Registers a function that is called for the queries of one topic.
   listener on_query(std::string topic, std::function<void(const incoming_query&)> function) const;
+  listener on_query(std::string topic, detail::move_only auto function) const {
+    return on_query(std::move(topic), detail::shared_function(std::move(function)));
+  }
 
   /// Sends one datagram without waiting. It may be lost or duplicated. The payload must fit into
   /// `limits.datagram` with about 100 bytes of headers, the sender's name, and 70 more bytes if

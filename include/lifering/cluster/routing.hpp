@@ -61,6 +61,9 @@ class LIFERING_API routing {
   /// Registers a listener for the changes of this ring, and of its tokens; see ring_event. Like
   /// cluster::ring(service), it may throw too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
+  listener on_change(detail::move_only auto function) const {
+    return on_change(detail::shared_function(std::move(function)));
+  }
 
   /// The pins of all present members, sorted by key and member, with their owners on this ring.
   std::vector<pin_status> pins() const;

@@ -6,6 +6,7 @@
 
 #include <cstddef>  // Defines the standard library's configuration macros.
 #include <iosfwd>
+#include <lifering/detail/format.hpp>
 
 #define LIFERING_VERSION_MAJOR 0
 #define LIFERING_VERSION_MINOR 2
@@ -45,8 +46,8 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 
 namespace lifering {
 
-/// Prints any value type of lifering as its to_string() does. The format may change, unless that
-/// function specifies it.
+/// Prints any value type of lifering as its to_string() does, and so does std::format. The text may
+/// change, unless that function specifies it.
 template <class Traits, class Value>
 auto operator<<(std::basic_ostream<char, Traits>& out, const Value& value)
     -> decltype(static_cast<void>(to_string(value)), out) {

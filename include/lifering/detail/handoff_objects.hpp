@@ -33,7 +33,9 @@ template <class T>
 class objects {
  public:
   objects(handoff_functions<T> functions, driven_store& store)
-      : has_notices(functions.arrived || functions.departed), functions_(std::move(functions)), store_(store) {}
+      : has_notices(functions.arrived || functions.departed),
+        functions_(std::move(functions)),
+        store_(store) {}
 
   /// Afterwards none of the functions begins, and no `save` is running.
   void close() {
@@ -79,7 +81,8 @@ class objects {
     return functions_.restore(bytes);
   }
 
-  std::optional<std::string> combine(std::string_view key, std::string_view prevailing, std::string_view other) {
+  std::optional<std::string> combine(std::string_view key, std::string_view prevailing,
+                                     std::string_view other) {
     if (!functions_.merge) return std::nullopt;
     const std::lock_guard guard(mutex_);
     T kept = functions_.restore(prevailing);
@@ -94,7 +97,8 @@ class objects {
   }
 
   bool needs_notice(const auto& held) const noexcept {
-    return has_notices && held.is_announced != (held.object && store_.gates[held.segment].is_active);
+    return has_notices &&
+           held.is_announced != (held.object && store_.gates[held.segment].is_active);
   }
 
   /// Gives the notice that is due, if any.
@@ -102,7 +106,8 @@ class objects {
     if (!needs_notice(held)) return;
     if (held.is_announced) return depart(held, store_.gates[held.segment].reason);
     held.is_announced = true;
-    if (functions_.arrived) call("arrived", held.key, [&] { functions_.arrived(held.key, *held.object); });
+    if (functions_.arrived)
+      call("arrived", held.key, [&] { functions_.arrived(held.key, *held.object); });
   }
 
   const bool has_notices;
@@ -119,16 +124,20 @@ class objects {
     return error;
   }
 
-  std::uint64_t digest_of(std::string_view bytes) const noexcept { return std::max<std::uint64_t>(hash_.wide(bytes), 1); }
+  std::uint64_t digest_of(std::string_view bytes) const noexcept {
+    return std::max<std::uint64_t>(hash_.wide(bytes), 1);
+  }
 
   void depart(auto& held, handoff_departure reason) noexcept {
     held.is_announced = false;
-    if (functions_.departed) call("departed", held.key, [&] { functions_.departed(held.key, *held.object, reason); });
+    if (functions_.departed)
+      call("departed", held.key, [&] { functions_.departed(held.key, *held.object, reason); });
   }
 
   void call(const char* name, std::string_view key, const std::function<void()>& function) {
     if (is_closed_) return;
-    if (const std::string error = attempt(function); !error.empty()) store_.report(name, key, error);
+    if (const std::string error = attempt(function); !error.empty())
+      store_.report(name, key, error);
   }
 
   const handoff_functions<T> functions_;

@@ -55,7 +55,8 @@ class residents {
   }
 
   template <class Entry>
-  std::vector<std::string> keys_of(std::uint32_t segment, milliseconds used_until = milliseconds::max()) {
+  std::vector<std::string> keys_of(std::uint32_t segment,
+                                   milliseconds used_until = milliseconds::max()) {
     std::vector<std::string> keys;
     const std::lock_guard guard(mutex_of(segment));
     for (resident* each = first_[segment]; each != nullptr; each = each->next) {

@@ -47,7 +47,8 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
  public:
   using typename base::entry;
 
-  table(const cluster& member, const auto& options, handoff_functions<T> functions, std::size_t segments)
+  table(const cluster& member, const auto& options, handoff_functions<T> functions,
+        std::size_t segments)
       : base(std::max<std::size_t>(options.capacity / 2, 1024), options.max_waiters),
         driven_store(segments),
         cluster_(member),
@@ -66,7 +67,8 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
     const milliseconds now = coarse_now();
     bucket_guard guard(home.mutex);
     entry* const found = base::find(home, key);
-    // The entry is in its segment's list before we try the gate, so capture() can't overlook a lock.
+    // The entry is in its segment's list before we try the gate, so capture() can't overlook a
+    // lock.
     entry& wanted = found != nullptr ? *found : add(home, key, cluster_.ring().segment(key));
     if (!wanted.is_locked && wanted.waiters.empty()) {
       const verdict decided = decide(wanted, now);
@@ -115,19 +117,24 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
     const bool waits = held.is_blocking && (made.modifies || made.erases) && patience.count() > 0 &&
                        self.gates[held.segment].has_keeper && !self.is_driver_thread();
     if (!waits) return self.end_lock(held, &made);
-    static_cast<void>(wait_for_commit(patience, [&](commit waiting) { self.end_lock(held, &made, &waiting); }));
+    static_cast<void>(
+        wait_for_commit(patience, [&](commit waiting) { self.end_lock(held, &made, &waiting); }));
   }
 
   static result<> commit_and_wait(entry& held, milliseconds timeout) {
     table& self = *held.parent;
     if (!self.is_driver_thread())
-      return wait_for_commit(timeout, [&](commit waiting) { self.end_with(held, std::move(waiting)); });
+      return wait_for_commit(timeout,
+                             [&](commit waiting) { self.end_with(held, std::move(waiting)); });
     unlock(held);
-    return failure(errc::would_deadlock, "a callback of the map must use the callback form of commit()");
+    return failure(errc::would_deadlock,
+                   "a callback of the map must use the callback form of commit()");
   }
 
-  static void commit_and_call(entry& held, milliseconds timeout, std::function<void(result<>)> done) {
-    held.parent->end_with(held, {.deadline = coarse_now() + bounded(timeout), .done = std::move(done)});
+  static void commit_and_call(entry& held, milliseconds timeout,
+                              std::function<void(result<>)> done) {
+    held.parent->end_with(held,
+                          {.deadline = coarse_now() + bounded(timeout), .done = std::move(done)});
   }
 
   /// Calls visit(key) for each key that may have an active object, until it returns false.
@@ -251,7 +258,8 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
   static failure failure_for(verdict decided) {
     if (decided == verdict::not_owner) return failure(errc::not_owner);
     if (decided == verdict::full) return failure(errc::map_full);
-    if (decided == verdict::isolated) return failure(errc::unreachable, "this member reaches none of its peers");
+    if (decided == verdict::isolated)
+      return failure(errc::unreachable, "this member reaches none of its peers");
     return failure(errc::stopped, "this member has stopped");
   }
 
@@ -281,7 +289,9 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
   void expire_if_idle(entry& held, milliseconds now) {
     if (now - held.used_at.load(std::memory_order_relaxed) < idle_time_ || !held.object) return;
     forget(held, handoff_departure::expired);
-    if (publish({.segment = held.segment, .key = held.key, .modifies = true}, held.dots, wall_time())) wake();
+    if (publish({.segment = held.segment, .key = held.key, .modifies = true}, held.dots,
+                wall_time()))
+      wake();
   }
 
   static result<> wait_for_commit(milliseconds timeout, const auto& begin) {
@@ -297,15 +307,18 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
   void end_with(entry& held, commit waiting) {
     change made = has_news(held) ? describe(held) : change{.segment = held.segment};
     const gate& entrance = gates[held.segment];
-    const bool is_safe = !has_backups_ || (!made.modifies && !made.erases && entrance.stamp < entrance.confirmed);
+    const bool is_safe =
+        !has_backups_ || (!made.modifies && !made.erases && entrance.stamp < entrance.confirmed);
     result<> outcome;
     if (!is_safe) outcome = failure(errc::stopped, "this member or its handoff map has stopped");
-    if (!made.error.empty() && !objects_.is_closed()) outcome = failure(errc::keys_lost, "the object could not be saved: " + made.error);
+    if (!made.error.empty() && !objects_.is_closed())
+      outcome = failure(errc::keys_lost, "the object could not be saved: " + made.error);
     end_lock(held, &made, !is_safe && made.error.empty() ? &waiting : nullptr);
     if (waiting.done) waiting.done(std::move(outcome));
   }
 
-  /// Publishes the lock's change, and passes the key on. Leaves `waiting` alone if the handoff has ended.
+  /// Publishes the lock's change, and passes the key on. Leaves `waiting` alone if the handoff has
+  /// ended.
   void end_lock(entry& held, change* made = nullptr, commit* waiting = nullptr) {
     if (expires() && !held.is_visit) held.used_at.store(coarse_now(), std::memory_order_relaxed);
     held.is_blocking = held.is_visit = false;
@@ -316,7 +329,8 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
       if (publish(std::move(*made), held.dots, wall_time(), waiting)) wake();
     }
     bucket_guard guard(held.home.mutex);
-    if (held.owed_to != 0 || objects_.needs_notice(held)) [[unlikely]] catch_up(held, guard);
+    if (held.owed_to != 0 || objects_.needs_notice(held)) [[unlikely]]
+      catch_up(held, guard);
     held.is_locked = false;
     pass_on(held, guard, /*wakes=*/true);
   }

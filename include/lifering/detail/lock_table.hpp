@@ -27,6 +27,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -45,6 +46,17 @@ inline milliseconds coarse_now() noexcept {
 [[noreturn]] inline void abort_with(const char* line) noexcept {
   std::fputs(line, stderr);
   std::abort();
+}
+
+/// The implementation of both locks' get_or_emplace().
+template <class T, class... Arguments>
+T& get_or_emplace(auto& held, Arguments&&... arguments) {
+  if (held.has_value()) return held.value();
+  if constexpr (sizeof...(Arguments) == 1 && (std::is_invocable_r_v<T, Arguments> && ...)) {
+    return held.emplace(std::forward<Arguments>(arguments)()...);
+  } else {
+    return held.emplace(std::forward<Arguments>(arguments)...);
+  }
 }
 
 /// The callbacks to run after the one that this thread is running, or null if it runs none.

@@ -15,7 +15,9 @@ namespace lifering::detail {
 class LIFERING_API secret_hash {
  public:
   secret_hash();
-  std::size_t operator()(std::string_view key) const noexcept { return static_cast<std::size_t>(wide(key)); }
+  std::size_t operator()(std::string_view key) const noexcept {
+    return static_cast<std::size_t>(wide(key));
+  }
   std::uint64_t wide(std::string_view key) const noexcept;
 
  private:

@@ -31,7 +31,8 @@ enum class handoff_departure : std::uint8_t {
   expired,    ///< It was idle for `idle_time`.
   moved,      ///< Another member owns its key now.
   merged,     ///< Another member's copy has replaced or erased it.
-  suspended,  ///< This member was paused, is cut off or has stopped. The object may become active again.
+  suspended,  ///< This member was paused, is cut off or has stopped. The object may become active
+              ///< again.
 };
 
 }  // namespace lifering
@@ -89,10 +90,10 @@ struct commit {
 /// What the locks of one ring segment share with the handoff, which sets all but the last fields.
 struct gate {
   std::atomic<bool> is_open{false};
-  std::atomic<bool> is_active{false};     ///< Unlike `is_open`, it stays set during a merge.
-  std::atomic<bool> is_unsure{false};     ///< Another copy may have changes that this one lacks.
-  std::atomic<bool> is_followed{false};   ///< The handoff wants each change.
-  std::atomic<bool> has_keeper{false};    ///< A backup will soon confirm a change.
+  std::atomic<bool> is_active{false};       ///< Unlike `is_open`, it stays set during a merge.
+  std::atomic<bool> is_unsure{false};       ///< Another copy may have changes that this one lacks.
+  std::atomic<bool> is_followed{false};     ///< The handoff wants each change.
+  std::atomic<bool> has_keeper{false};      ///< A backup will soon confirm a change.
   std::atomic<handoff_departure> reason{};  ///< Why it is not active.
   std::atomic<milliseconds> lost_at{};      ///< When a change may last have been lost.
   /// The backup has all changes below this stamp. 0 if there is no backup.
@@ -113,7 +114,8 @@ class segment_store {
   /// Each of those is published with this number when its lock ends.
   virtual std::size_t capture(std::uint32_t segment, std::uint32_t number,
                               const std::function<void(change&&)>& receive) = 0;
-  /// Restores an object, unless that version is here. Throws what the application's function throws.
+  /// Restores an object, unless that version is here. Throws what the application's function
+  /// throws.
   virtual void put(std::uint32_t segment, std::string_view key, const record& saved) = 0;
   virtual void remove(std::string_view key) = 0;
   virtual void discard(std::uint32_t segment) = 0;

@@ -3,8 +3,7 @@
 //
 //     return lifering::grpc_dispatch(router, tenants, context, "/limits.Limiter/Take",
 //                                    request->tenant(), request, response, [=](auto& held) {
-//       if (!held.has_value()) held.emplace();
-//       response->set_count(++held->count);
+//       response->set_count(++held.get_or_emplace().count);
 //       return grpc::Status::OK;
 //     });
 #pragma once
@@ -61,7 +60,8 @@ class locking_call final : public Call {
     held.commit([this, status](const result<>& safe) {
       if (safe || safe.error() == errc::no_backup) return respond(status);
       // The handler has run, so this must not be UNAVAILABLE, which clients retry.
-      respond({safe.error() == errc::timed_out ? grpc::DEADLINE_EXCEEDED : grpc::UNKNOWN, safe.message()});
+      respond({safe.error() == errc::timed_out ? grpc::DEADLINE_EXCEEDED : grpc::UNKNOWN,
+               safe.message()});
     });
   }
 

@@ -93,7 +93,8 @@ class balancer::balancer_driver final : component {
     } else if (now >= pause_query_at_) {
       fetch_pause_command(current.members);
     }
-    return std::min(round_start_ + interval_, pause_query_at_ > now ? pause_query_at_ : base::never);
+    return std::min(round_start_ + interval_,
+                    pause_query_at_ > now ? pause_query_at_ : base::never);
   }
 
   /// Until the first round, keeps polling our peers to learn whether the operator has paused
@@ -182,10 +183,9 @@ class balancer::balancer_driver final : component {
       machine_.set_cluster_paused(query.payload == "pause");
       // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
       // Runbook: Control request
-      log_of(cluster_)(log_level::warning, "Control request from the member " +
-                                                      base::quoted(query.from) + " at " +
-                                                      query.source.to_string() + ": " +
-                                                      query.payload + " the balancer.");
+      log_of(cluster_)(log_level::warning,
+                       "Control request from the member " + base::quoted(query.from) + " at " +
+                           query.source.to_string() + ": " + query.payload + " the balancer.");
     } else if (query.payload != "status") {
       return;
     }

@@ -320,7 +320,9 @@ std::vector<http_server> follower::resolve(const std::string& address) {
 follower::poll_result follower::request_table(const http_server& server, milliseconds wait,
                                               milliseconds timeout) {
   if (!sleep_until(next_request_at_)) return {};
-  next_request_at_ = std::max(next_request_at_, steady_clock::now() - request_burst * request_interval) + request_interval;
+  next_request_at_ =
+      std::max(next_request_at_, steady_clock::now() - request_burst * request_interval) +
+      request_interval;
   char tag[17];
   std::snprintf(tag, sizeof tag, "%016" PRIx64, last_received_->tag);
   const http_client::request request{
@@ -417,7 +419,8 @@ std::optional<problem> ring_client_options::validate() const {
       // The part before an @ may be a password, so the error message leaves it out.
       const auto at = address.rfind('@');
       return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
-             " is not a valid control address: expected HOST:PORT, https://HOST[:PORT], srv:NAME or a Unix socket path";
+             " is not a valid control address: expected HOST:PORT, https://HOST[:PORT], srv:NAME "
+             "or a Unix socket path";
     });
   }
   check.require(std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }),

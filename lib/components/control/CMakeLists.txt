@@ -12,7 +12,8 @@ lifering_messages(messages control health_query)
 lifering_layer(control
   SOURCES
     changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
-    peer_service.cpp pins.cpp status.cpp health_query.cpp health_response.cpp table_feed.cpp health_report.cpp views.cpp why.cpp
+    peer_service.cpp pins.cpp status.cpp health_query.cpp health_response.cpp table_feed.cpp health_report.cpp
+    health_summary.cpp views.cpp why.cpp
     server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp server/socket_owner.cpp
     settings/member_flags.cpp settings/unknown_variables.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp ${messages}

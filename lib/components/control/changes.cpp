@@ -114,12 +114,12 @@ response post_force_leave(context& shared, const request& req) {
     const member_list members = shared.cluster.members();
     if (const member* present = members.find(name)) {
       throw http_error(
-          404, "member " + base::quoted(name) + " has not failed: " +
+          404, "member " + base::quoted_name(name) + " has not failed: " +
                    (present->state == member_state::suspect
                         ? "it is only suspected so far; retry in a few seconds"
                         : "it is listed as alive; to remove it, run 'lifering leave' on it"));
     }
-    throw http_error(404, "no failed member is named " + base::quoted(name) +
+    throw http_error(404, "no failed member is named " + base::quoted_name(name) +
                               "; run 'lifering members --all' to list members");
   }
   forced.or_throw();

@@ -68,7 +68,7 @@ finding misconfigured(std::error_code code, const std::string& target, const std
 std::string describe_process(const std::string& name, const endpoint& address) {
   auto location = address.to_string();
   if (address.port == 0) location = base::host_part(location);
-  return (name.empty() ? "The process" : base::quoted(name)) + " at " + location;
+  return (name.empty() ? "The process" : base::quoted_name(name)) + " at " + location;
 }
 
 /// The name and address of the target. If it has not responded, the name is taken from our member
@@ -135,7 +135,7 @@ finding explain_no_response(const process_evidence& evidence) {
   for (const auto& [name, result] : evidence.peers_to_target) {
     if (!result.udp && !result.tcp) continue;
     return {"path_blocked", "between",
-            " responds to " + base::quoted(name) +
+            " responds to " + base::quoted_name(name) +
                 ", but not to this member. Check the routes and firewalls between this host and "
                 "that address."};
   }
@@ -342,7 +342,7 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
 finding diagnose(const rejection& rejected, const std::string& reporter, std::chrono::seconds age) {
   return misconfigured(
       rejected.reason, describe_process(rejected.name, rejected.address),
-      base::quoted(reporter) + " rejected it " + std::to_string(age.count()) + " s ago");
+      base::quoted_name(reporter) + " rejected it " + std::to_string(age.count()) + " s ago");
 }
 
 reachability reachability_of(const inspection& inspected) {
@@ -379,7 +379,7 @@ finding waiting_finding(const member& self, const endpoint& incumbent) {
 
 finding unknown_name_finding(const std::string& name) {
   return {"unknown", "unknown",
-          "No member has a record of " + base::quoted(name) +
+          "No member has a record of " + base::quoted_name(name) +
               ". The process may be stopped, unable to reach the cluster, or still starting. To "
               "test it directly, run lifering why with its gossip address (IP:PORT)."};
 }
@@ -387,8 +387,8 @@ finding unknown_name_finding(const std::string& name) {
 finding address_taken_finding(const member& known, const std::string& responder_name) {
   return {"process_gone", "there",
           describe_process(known.name, known.address) + " is not running, and " +
-              base::quoted(responder_name) + " now uses that address. Start " +
-              base::quoted(known.name) +
+              base::quoted_name(responder_name) + " now uses that address. Start " +
+              base::quoted_name(known.name) +
               " at a different address, or remove it with lifering force-leave."};
 }
 

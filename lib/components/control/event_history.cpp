@@ -11,8 +11,8 @@ namespace {
 
 /// The JSON fields of a member that an `updated` event reports as changed. The address is not among
 /// them, because every event shows it anyway.
-constexpr const char* changeable_fields[] = {"phase",    "weight", "service",
-                                             "services", "meta",   "claims"};
+constexpr const char* changeable_fields[] = {"phase", "weight", "service",     "services",
+                                             "meta",  "claims", "below_quorum"};
 
 std::vector<std::size_t> hash_fields(const member& subject) {
   json fields = subject;

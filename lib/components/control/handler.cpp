@@ -88,8 +88,7 @@ response route_request(context& shared, const request& req) try {
   const route& found = find_route(req);
   // The request is logged before it runs, since it may end the process or turn the log off.
   // Runbook: Control request
-  if (found.method == "POST")
-    log_of(shared.cluster)(log_level::warning, describe_change(req));
+  if (found.method == "POST") log_of(shared.cluster)(log_level::warning, describe_change(req));
   return found.handle(shared, req);
 } catch (const http_error& error) {
   return error_response(error.status, error.what());

@@ -116,8 +116,7 @@ class health_query {
   /// time to spread.
   void wait_for_agreement() {
     using std::chrono::steady_clock;
-    const auto deadline =
-        steady_clock::now() + query_timeout(local_, 0) + default_coalescing_time;
+    const auto deadline = steady_clock::now() + query_timeout(local_, 0) + default_coalescing_time;
     while (!results_.differing.empty() &&
            steady_clock::now() + time_to_query_all(local_, results_.differing.size()) < deadline) {
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
@@ -178,6 +177,7 @@ class health_query {
     // A member that tests a blocked network path needs most of a query timeout to give up on it, so
     // we wait longer for its response.
     if (tries_paths) timeout += query_timeout(local_, 0) / 2;
+    const member_list queried = local_.members();
     const query_result outcome =
         messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
     for (const auto& [name, bytes] : outcome.responses) {
@@ -197,6 +197,13 @@ class health_query {
     for (const std::string& name : outcome.unresponsive) {
       results_.unresponsive.insert(name);
       results_.responses.erase(name);
+    }
+    // What a process has said, or failed to say, doesn't apply to its successor.
+    for (const member& each : local_.members()) {
+      const member* before = queried.find(each.name);
+      if (!before || before->epoch == each.epoch) continue;
+      results_.unresponsive.erase(each.name);
+      results_.responses.erase(each.name);
     }
     compare_views();
   }

@@ -20,6 +20,12 @@ struct fault {
   std::string text;      ///< A description, such as `"a" has failed`.
 };
 
+/// Something that needs attention, but is no fault, so that a rollout can deliver the fix.
+struct warning {
+  std::string headline;  ///< A short sentence.
+  std::string text;      ///< A clause with the details.
+};
+
 /// The health of the cluster. The cluster is healthy if there is no fault, and a member is healthy
 /// if no fault names it.
 struct health_report {
@@ -47,9 +53,11 @@ struct health_report {
   member_names lacking_room;
   /// The members that can't stop without taking another one below its quorum, or filling it.
   member_names indispensable;
+  member_names moving;  ///< The members that move data, for too short a time to be a fault.
+  /// What the present members report about themselves, by name.
+  std::map<std::string, member_condition> conditions;
   std::vector<std::string> advice;  ///< Suggestions for the operator. They are not faults.
-  /// What needs attention but is no fault, such as the members' own warnings. May be empty.
-  std::string warning;
+  std::vector<warning> warnings;    ///< The most urgent one comes first.
 
   /// The members that have a fault with that cause.
   member_names members_with(std::string_view cause) const;

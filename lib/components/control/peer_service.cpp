@@ -30,8 +30,8 @@ bool peer_service::changes_member(std::string_view query_topic, std::string_view
 
 void peer_service::log_change(const incoming_query& query, const std::string& description) const {
   log_of(cluster_)(log_level::warning, "Control request from the member " +
-                                                  base::quoted(query.from) + " at " +
-                                                  query.source.to_string() + ": " + description);
+                                           base::quoted(query.from) + " at " +
+                                           query.source.to_string() + ": " + description);
 }
 
 std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t members) {

@@ -11,7 +11,7 @@ member present_member(const cluster& local, const request& req) {
   const auto& name = parameter(req, "name");
   const auto members = local.members();
   const member* found = members.find(name);
-  if (!found) throw http_error(404, "no active member is named " + base::quoted(name));
+  if (!found) throw http_error(404, "no active member is named " + base::quoted_name(name));
   return *found;
 }
 
@@ -35,9 +35,9 @@ void warn_if_below_quorum(cluster& local, const std::string& name, json& body) {
   if (!outcome || outcome->responses.empty()) return;
   const auto condition = member_condition::decode(outcome->responses.at(name));
   if (condition && condition->overrides_quorum) {
-    body["warning"] = base::quoted(name) + ' ' + std::string(serves_without_quorum);
+    body["warning"] = base::quoted_name(name) + ' ' + std::string(serves_without_quorum);
   } else if (condition && condition->is_below_quorum) {
-    body["warning"] = base::quoted(name) +
+    body["warning"] = base::quoted_name(name) +
                       " is still below its quorum; to let it serve without the missing members, "
                       "uncordon it again";
   }
@@ -46,15 +46,15 @@ void warn_if_below_quorum(cluster& local, const std::string& name, json& body) {
 }  // namespace
 
 json health_fields(const health_report& health) {
-  json fields{{"well", health.faults.empty()},
-              {"problems", json::array()},
-              {"headline", health.headline},
-              {"summary", health.summary},
-              {"suspect", nullptr}};
+  json fields{{"well", health.faults.empty()}, {"problems", json::array()},
+              {"warnings", json::array()},     {"headline", health.headline},
+              {"summary", health.summary},     {"suspect", nullptr}};
   for (const fault& each : health.faults) {
     fields["problems"].push_back(each.text);
     if (fields["suspect"].is_null() && !each.members.empty()) fields["suspect"] = each.members[0];
   }
+  for (const warning& each : health.warnings)
+    fields["warnings"].push_back(each.text);
   return fields;
 }
 
@@ -88,10 +88,11 @@ response get_status(context& shared, const request& req) {
   body["unheard"] = health.unheard;
   body["lost"] = health.lost;
   body["below_quorum"] = health.below_quorum;
+  body["moving"] = health.moving;
   body["lacking_room"] = health.lacking_room;
   body["indispensable"] = health.indispensable;
-  for (const auto& [name, condition] : results->conditions) {
-    if (!condition.component_reports.empty() && health.members.find(name))
+  for (const auto& [name, condition] : health.conditions) {
+    if (!condition.component_reports.empty())
       body["services"].push_back({{"name", name}, {"report", condition.component_reports}});
   }
   body["members"] = std::vector<member>(health.members.begin(), health.members.end());
@@ -124,12 +125,12 @@ result<> await_confirmation(cluster& local, const std::string& name,
   const question query{topic::confirmed, std::to_string(timeout.count()), {name}};
   const auto outcome = messenger(local).query(query, timeout + query_timeout(local, 1)).or_throw();
   if (!outcome.unresponsive.empty())
-    return failure(errc::timed_out, base::quoted(name) + " is not responding");
+    return failure(errc::timed_out, base::quoted_name(name) + " is not responding");
   // A member without a control address declines the query. As a fallback, we wait until all members
   // have equal rings, which implies that they all have applied that member's change.
-  const std::string reason = outcome.declined.empty()
-                                 ? outcome.responses.at(name)
-                                 : failure_reason(operator_commands(local).await_agreement(timeout));
+  const std::string reason =
+      outcome.declined.empty() ? outcome.responses.at(name)
+                               : failure_reason(operator_commands(local).await_agreement(timeout));
   if (reason.empty()) return {};
   return failure(reason.starts_with(data_lost) ? errc::keys_lost : errc::timed_out, reason);
 }
@@ -140,13 +141,13 @@ response get_confirmed(context& shared, const request& req) {
   const std::string name = present_member(shared.cluster, req).name;
   const result<> confirmed = await_confirmation(shared.cluster, name, timeout_parameter(req));
   if (confirmed.error() == errc::keys_lost) {
-    return error_response(409, base::quoted(name) + " has drained, but " + confirmed.message(),
+    return error_response(409, base::quoted_name(name) + " has drained, but " + confirmed.message(),
                           {{"data_lost", true}});
   }
   if (!confirmed)
     throw http_error(503,
                      "failed to confirm that all members have applied the latest update from " +
-                         base::quoted(name) + ": " + confirmed.message());
+                         base::quoted_name(name) + ": " + confirmed.message());
   // Report the named member's phase from our own member list. That list is up to date, since all
   // members, including us, have just confirmed the named member's latest change.
   return json_response(
@@ -167,13 +168,13 @@ response post_phase(context& shared, const request& req) {
   const auto outcome =
       messenger(shared.cluster).query(command, query_timeout(shared.cluster, 1)).or_throw();
   if (!outcome.unresponsive.empty())
-    throw http_error(503, base::quoted(name) + " is not responding");
+    throw http_error(503, base::quoted_name(name) + " is not responding");
   if (!outcome.declined.empty())
     throw http_error(
-        409, base::quoted(name) + " cannot accept commands because it has no control address");
+        409, base::quoted_name(name) + " cannot accept commands because it has no control address");
   if (!outcome.responses.at(name).empty())
-    throw http_error(503,
-                     base::quoted(name) + " restarted before it received the command; try again");
+    throw http_error(
+        503, base::quoted_name(name) + " restarted before it received the command; try again");
   json body{{"name", name}, {"phase", phase}};
   if (phase == "draining") warn_of_outage(shared, target, body);
   if (phase == "serving") warn_if_below_quorum(shared.cluster, name, body);

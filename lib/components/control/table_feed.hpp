@@ -58,7 +58,8 @@ struct cached_table {
 class table_feed final : component {
  public:
   /// `on_change` is called when a result of current() may have become outdated. It must not block.
-  explicit table_feed(cluster& member, std::function<void()> on_change = [] {})
+  explicit table_feed(
+      cluster& member, std::function<void()> on_change = [] {})
       : cluster_(member), on_change_(std::move(on_change)), host_(member, *this) {}
 
   /// Parses the parameters of a request. Throws http_error for a request that this member can't

@@ -119,23 +119,39 @@ ring_shares shares_of(context& shared, const std::string& name) {
   return shares;
 }
 
+/// The name of a member's condition on the status page, followed by the other words that find it.
+std::vector<std::string> states_of(const member& subject, const health_report& health) {
+  std::vector<std::string> words;
+  if (!subject.present()) return {std::string(to_string(subject.state))};
+  const auto found = health.unhealthy.find(subject.name);
+  std::string fault = found == health.unhealthy.end() ? "" : found->second;
+  std::ranges::replace(fault, '_', ' ');
+  if (fault == "unresponsive" || subject.state == member_state::suspect)
+    words = {"unresponsive", "not responding"};
+  if (std::ranges::binary_search(health.below_quorum, subject.name)) {
+    words.insert(words.end(), {"no quorum", "quorum"});
+  } else {
+    if (fault == "quorum") words.emplace_back("ignores its quorum");
+    if (!fault.empty()) words.push_back(fault);
+    words.emplace_back(to_string(subject.phase));
+    if (subject.phase == member_phase::draining) words.emplace_back("drained");
+  }
+  if (subject.phase != member_phase::serving) words.emplace_back("not serving");
+  words.emplace_back(to_string(subject.state));
+  return words;
+}
+
 /// Whether a search on the status page finds the member. This selects the rows of a large cluster.
 /// The page filters those rows by the same fields, and also ignores the case of non-ASCII letters.
 bool is_found_by(std::string_view search, const member& subject, const std::string& ring,
-                 std::string fault) {
+                 const std::vector<std::string>& states) {
   const std::string wanted = base::lower_case(search);
   const auto occurs_in = [&](std::string_view text) {
     return base::lower_case(text).find(wanted) != std::string::npos;
   };
-  const auto begins = [&](std::string_view text) {
-    return occurs_in(text.substr(0, search.size()));
-  };
-  std::ranges::replace(fault, '_', ' ');
   return occurs_in(subject.name) || occurs_in(subject.zone) ||
          occurs_in(subject.address.to_string()) || occurs_in(address_for_clients(subject, ring)) ||
-         begins(to_string(subject.state)) || begins(fault) ||
-         (subject.present() && begins(to_string(subject.phase))) ||
-         (subject.state == member_state::suspect && begins("unresponsive"));
+         std::ranges::any_of(states, [&](const auto& word) { return word.starts_with(wanted); });
 }
 
 }  // namespace
@@ -169,7 +185,8 @@ response get_ring(context& shared, const request& req) {
 /// GET /overview: the members, their shares and the cluster's health, for the status page.
 response get_overview(context& shared, const request& req) {
   constexpr std::size_t max_rows = 200;
-  const std::string ring = ring_parameter(shared, req);
+  // The members of a service are shown even if all of them have gone.
+  const std::string ring = optional_parameter(req, "ring");
   // We wait up to 3.5 s for the members' responses about their health, which is long enough to
   // notice one that doesn't respond. The status page turns this wait off after its first request.
   const bool waits = !req.query.contains("wait") || bool_parameter(req, "wait");
@@ -186,7 +203,8 @@ response get_overview(context& shared, const request& req) {
   std::multimap<int, const member*> by_urgency;
   for (const member& each : shares.members) {
     if (req.query.contains("ring") && !is_on_ring(each, parameter(req, "ring"))) continue;
-    const bool is_match = !search.empty() && is_found_by(search, each, ring, fault_of(each));
+    const bool is_match =
+        !search.empty() && is_found_by(search, each, ring, states_of(each, health));
     const bool is_listed_match = is_match && ++matches <= max_rows / 2;
     const bool has_problem = each.state == member_state::suspect || !fault_of(each).empty();
     const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
@@ -201,6 +219,7 @@ response get_overview(context& shared, const request& req) {
     std::size_t count = 0;
     double share = 0;
     double full_share = 0;
+    const member* example = nullptr;
   };
   std::map<std::tuple<member_state, member_phase, std::string, std::string>, group> groups;
   auto rows = json::array();
@@ -209,12 +228,18 @@ response get_overview(context& shared, const request& req) {
     const double full_share = shares.if_all_served[listed->name];
     if (rows.size() < max_rows) {
       rows.push_back(writer.row(*listed));
+      const auto condition = health.conditions.find(listed->name);
       rows.back().update(
-          {{"share", share}, {"full_share", full_share}, {"fault", fault_of(*listed)}});
+          {{"share", share},
+           {"full_share", full_share},
+           {"fault", fault_of(*listed)},
+           {"states", states_of(*listed, health)},
+           {"report",
+            condition == health.conditions.end() ? "" : condition->second.component_reports}});
       continue;
     }
     group& similar = groups[{listed->state, listed->phase, listed->zone, fault_of(*listed)}];
-    similar = {similar.count + 1, similar.share + share, similar.full_share + full_share};
+    similar = {similar.count + 1, similar.share + share, similar.full_share + full_share, listed};
   }
   json body = writer.listing(std::move(rows));
   body.update(health_fields(health));
@@ -222,6 +247,7 @@ response get_overview(context& shared, const request& req) {
                {"fingerprint", fingerprint_text(shares.ring.fingerprint())},
                {"rings", offered_services(shared.cluster)},
                {"matches", matches},
+               {"newest_event", shared.events.newest()},
                {"others", json::array()}});
   for (const auto& [traits, similar] : groups) {
     const auto& [state, phase, zone, cause] = traits;
@@ -230,6 +256,7 @@ response get_overview(context& shared, const request& req) {
                               {"phase", to_string(phase)},
                               {"zone", zone},
                               {"fault", cause},
+                              {"states", states_of(*similar.example, health)},
                               {"share", similar.share},
                               {"full_share", similar.full_share}});
   }

@@ -2,8 +2,9 @@
 
 lifering_layer(http
   SOURCES
-    wire/buffers.cpp wire/hop_channel.cpp wire/message.cpp wire/parser.cpp wire/request.cpp
-    driver/connection.cpp driver/destinations.cpp driver/exchange.cpp driver/front_end.cpp driver/router.cpp
+    wire/buffers.cpp wire/hop_channel.cpp wire/message.cpp wire/parser.cpp wire/request.cpp wire/response.cpp
+    driver/connection.cpp driver/destinations.cpp driver/exchange.cpp driver/front_end.cpp
+    driver/local_handler.cpp driver/router.cpp
   LINKS lifering lifering::boost lifering::sodium)
 # Boost's private namespace and settings must not reach the other files.
 set_source_files_properties(wire/parser.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON

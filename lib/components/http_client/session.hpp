@@ -55,7 +55,8 @@ struct control_url {
 
 /// `address` is HOST:PORT or [IPV6]:PORT. With TLS, the authorities are those in the file `ca`, or
 /// else in $SSL_CERT_FILE, or else the system's.
-inline destination at_address(std::string_view address, bool uses_tls = false, std::string ca = {}) {
+inline destination at_address(std::string_view address, bool uses_tls = false,
+                              std::string ca = {}) {
   const char* const usual_ca = uses_tls && ca.empty() ? std::getenv("SSL_CERT_FILE") : nullptr;
   return {.url = (uses_tls ? "https://" : "http://") +
                  base::percent_encoded(address, [](char c) { return c != '%'; }),

@@ -111,10 +111,15 @@ std::string list(std::span<const std::string> items) {
   return text;
 }
 
+std::string quoted_name(std::string_view name) {
+  constexpr std::size_t max_name = 255;
+  return name.size() > max_name ? base::quoted(name) : '"' + in_one_line(name) + '"';
+}
+
 std::string name_list(std::span<const std::string> names) {
   std::vector<std::string> quoted_names;
   for (const std::string& name : names)
-    quoted_names.push_back(base::quoted(name));
+    quoted_names.push_back(quoted_name(name));
   return list(quoted_names);
 }
 

@@ -29,6 +29,9 @@ std::string in_one_line(std::string_view text);
 /// Lists items as in `a, b and c`. After ten items it only says how many more there are.
 std::string list(std::span<const std::string> items);
 
+/// A name in double quotes, in one line. It is cut only if no member can have such a long name.
+std::string quoted_name(std::string_view name);
+
 /// Like list(), but quotes each name.
 std::string name_list(std::span<const std::string> names);
 

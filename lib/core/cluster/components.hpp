@@ -15,6 +15,7 @@
 #include <typeinfo>
 #include <vector>
 
+#include "base/system/clock_and_seed.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
 #include "cluster/events/dispatcher.hpp"
@@ -46,6 +47,8 @@ class components {
   /// Returns whether the component's health has changed.
   bool report_health(const component& target, component_health health);
   std::map<std::string, component_report> reports() const;
+  /// Whether a component has been moving data, or unable to serve, for longer than a restart takes.
+  bool is_any_overdue(member_phase phase, base::time_point phase_began_at) const;
 
   component_health worst_health() const;
 
@@ -76,6 +79,8 @@ class components {
     std::string name;
     std::atomic<bool>& has_new_view;
     std::optional<component_report> report{};
+    base::time_point availability_changed_at = base::steady_now();
+    base::time_point settling_changed_at = availability_changed_at;
     component_health health = component_health::good;
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
     std::map<std::string, query_handler, std::less<>> handlers{};  ///< By topic.

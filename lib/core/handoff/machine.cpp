@@ -17,6 +17,8 @@ void machine::set_time(instant now, std::uint64_t wall_time) {
 }
 
 void machine::observe(view next) {
+  for (const auto& [name, peer] : next.peers)
+    next.failed_zones.erase(peer.zone);  // We are in contact with it.
   const view before = std::exchange(context_.cluster, std::move(next));
   const view& cluster = context_.cluster;
   if (before.self.phase != member_phase::draining) lost_before_drain_ = all_lost();
@@ -26,7 +28,8 @@ void machine::observe(view next) {
   legacy_sender_.observe();
   survey_.observe(news);
   // An isolation is noticed only after a while.
-  if (!before.is_isolated && cluster.is_isolated) connected_at_ = context_.now - 2 * context_.bounds.pause;
+  if (!before.is_isolated && cluster.is_isolated)
+    connected_at_ = context_.now - 2 * context_.bounds.pause;
   if (before.is_isolated != cluster.is_isolated) on_silence(connected_at_);
   if (news.has_return) on_return();
   if (std::exchange(planned_ring_, cluster.ring_checksum) != cluster.ring_checksum) {
@@ -138,7 +141,8 @@ instant machine::next_deadline() const {
   if (leave_deadline_ > context_.now) next = std::min(next, *leave_deadline_);
   if (held_.has_loose_backup) next = std::min(next, context_.now + retry_delay);
   return std::min({next, links_.next_deadline(), mirror_.next_deadline(), mover_.next_deadline(),
-                   audit_.next_deadline(), survey_.next_deadline(), legacy_sender_.next_deadline()});
+                   audit_.next_deadline(), survey_.next_deadline(),
+                   legacy_sender_.next_deadline()});
 }
 
 // Status.

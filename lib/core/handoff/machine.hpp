@@ -2,7 +2,8 @@
 // state machine without I/O. lib/protocols.md explains the rules.
 //
 // - `holdings` has this member's copies, and merges those that meet.
-// - `mover` sends tokens to their owners, and `mirror` sends changes to their keepers, over `links`.
+// - `mover` sends tokens to their owners, and `mirror` sends changes to their keepers, over
+// `links`.
 // - `intake` is the other end of those links, and `audit` gets rid of its outdated backups.
 // - `survey` finds out that a segment has no other copy.
 // - `legacy_sender` and `legacy_receiver` move segments to and from version 0.2.
@@ -25,9 +26,10 @@
 namespace lifering::handoff_detail {
 
 struct progress {
-  /// Whether nothing has yet to move or to be backed up. For a draining member, also that nothing will.
+  /// Whether nothing has yet to move or to be backed up. For a draining member, also that nothing
+  /// will.
   bool is_settled = false;
-  std::uint64_t lost_in_drain = 0;       ///< The objects that were lost since the member last served.
+  std::uint64_t lost_in_drain = 0;  ///< The objects that were lost since the member last served.
   std::size_t unprotected_segments = 0;  ///< The segments here that have no backup,
   std::size_t unprotected_objects = 0;   ///< and their keys.
   std::size_t kept_objects = 0;          ///< Those in the backups that we keep for others.
@@ -68,12 +70,16 @@ class machine final : private links::observer {
   std::vector<link_action> take_actions() { return std::exchange(context_.actions, {}); }
   std::vector<notice> take_notices() { return std::exchange(context_.notices, {}); }
   /// They run the application's callbacks.
-  std::vector<std::function<void()>> take_completions() { return std::exchange(context_.completions, {}); }
+  std::vector<std::function<void()>> take_completions() {
+    return std::exchange(context_.completions, {});
+  }
 
   /// No lock may be granted from this time on, unless set_time() is called before it.
   instant open_until() const { return context_.now + context_.bounds.pause; }
   /// Whether we are alone because our last peer has failed, or can't be reached.
-  bool is_deserted() const { return context_.cluster.peers.empty() && !context_.cluster.failed_zones.empty(); }
+  bool is_deserted() const {
+    return context_.cluster.peers.empty() && !context_.cluster.failed_zones.empty();
+  }
   /// Linear in the segments.
   progress status() const;
   const counters& counts() const { return context_.counts; }

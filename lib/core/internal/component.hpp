@@ -61,6 +61,12 @@ struct component_report {
 
   /// The component would be full if it had to take its share of another member's keys.
   bool lacks_room = false;
+
+  /// The keys that should have a backup, and will get none soon.
+  std::size_t unprotected_keys = 0;
+
+  /// When the component has last lost state, or may have.
+  std::optional<std::chrono::steady_clock::time_point> lost_at{};
 };
 
 /// One key that a component holds on this member, as `lifering held` shows it.
@@ -125,9 +131,12 @@ class LIFERING_API component {
   /// for the application's listeners. Must not block or throw.
   virtual void on_failure(std::string_view /*name*/) {}
 
-  /// Called on the protocol's thread when a peer has dialed with this tag; see host::dial(). Returns
-  /// whether the component takes the stream. Must not block or throw.
-  virtual bool on_stream(std::uint64_t /*tag*/, const std::shared_ptr<net::lent_stream>& /*accepted*/) { return false; }
+  /// Called on the protocol's thread when a peer has dialed with this tag; see host::dial().
+  /// Returns whether the component takes the stream. Must not block or throw.
+  virtual bool on_stream(std::uint64_t /*tag*/,
+                         const std::shared_ptr<net::lent_stream>& /*accepted*/) {
+    return false;
+  }
 
   /// Appends the component's metrics, for monitor::stats().
   virtual void add_metrics(std::vector<metric>& /*all*/) {}

@@ -50,9 +50,15 @@ struct member_condition {
   bool accepts_unencrypted = false;  ///< It has an encryption key, but not the mode `require`.
   bool overrides_quorum = false;     ///< It was uncordoned, and has not met its quorum since.
   bool lacks_room = false;           ///< See component_report::lacks_room.
+  /// `is_rebalancing` has lasted no longer than it does in a restart, and so is no fault.
+  bool is_on_schedule = false;
+  std::uint64_t unprotected_keys = 0;  ///< See component_report::unprotected_keys.
+  /// How long ago a component may have lost state, if that was within `max_loss_age`.
+  std::optional<std::chrono::seconds> loss_age{};
 
   static constexpr char topic[] = "lifering.condition";    ///< The topic of that query.
   static constexpr std::chrono::seconds max_call_time{3};  ///< See `is_stalled`.
+  static constexpr std::chrono::hours max_loss_age{1};
 
   /// The bytes of the response; see lib/core/cluster/condition.proto.
   LIFERING_API std::string encode() const;
@@ -70,8 +76,8 @@ struct peer_confirmations {
   std::vector<std::string> lagging{};  ///< The peers that didn't confirm the new ring in time.
 };
 
-/// What member_diagnostics::inspect() found at an address. If the inspection could not start, `udp` and
-/// `tcp` have the same error: `busy` if 16 inspections were in progress, or `stopped` if this
+/// What member_diagnostics::inspect() found at an address. If the inspection could not start, `udp`
+/// and `tcp` have the same error: `busy` if 16 inspections were in progress, or `stopped` if this
 /// member has left.
 struct inspection {
   /// Empty if the process responded to a datagram; `unreachable` if the host reported a closed

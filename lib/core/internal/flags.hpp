@@ -119,9 +119,8 @@ struct flag {
           source};
       if (is_list() && value.text.empty()) throw usage_error(if_empty);
       const bool is_checked = !is_exact && kind != value_kind::free_text;
-      if ((is_checked || (is_list() && !is_parsed_list)) && base::is_bracketed_list(value.text))
-        value.reject(is_list() ? "one value without brackets around it; repeat the option for more"
-                               : "a value without brackets around it");
+      if (is_list() && (is_checked || !is_parsed_list) && base::is_bracketed_list(value.text))
+        value.reject("one value without brackets around it; repeat the option for more");
       if (is_checked) {
         if (base::begins_with_quote(value.text)) value.reject("a value without quotes around it");
         if (base::has_unexpanded_variable(value.text))

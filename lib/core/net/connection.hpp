@@ -54,7 +54,8 @@ class connection {
   /// connection is established.
   virtual void tune_for_pool(std::size_t /*bytes*/, std::chrono::milliseconds /*timeout*/) {}
 
-  /// Makes an idle connection outlast the timeouts of firewalls, and fail if the peer's host is gone.
+  /// Makes an idle connection outlast the timeouts of firewalls, and fail if the peer's host is
+  /// gone.
   virtual void keep_alive() {}
 
   /// For an established connection; see swim::stream_opened::path.

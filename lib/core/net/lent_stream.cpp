@@ -54,14 +54,16 @@ std::optional<std::size_t> lent_stream::read(std::span<char> into) {
     wake_();
     return size;
   }
-  if (descriptor_ >= 0) return bytes_moved(::recv(descriptor_, into.data(), into.size(), MSG_DONTWAIT));
+  if (descriptor_ >= 0)
+    return bytes_moved(::recv(descriptor_, into.data(), into.size(), MSG_DONTWAIT));
   return has_ended_ ? std::nullopt : std::optional<std::size_t>(0);
 }
 
 std::optional<std::size_t> lent_stream::write(std::string_view bytes) {
   const base::unique_lock lock(mutex_);
   if (descriptor_ >= 0)
-    return bytes_moved(::send(descriptor_, bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL));
+    return bytes_moved(
+        ::send(descriptor_, bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL));
   if (has_ended_) return std::nullopt;
   if (!is_relayed_ || outbound_.size() >= max_buffered) return 0;
   if (outbound_.empty()) request_pump();
@@ -103,7 +105,8 @@ void lent_stream::dial(std::unique_ptr<connection> made, poster post) {
 }
 
 void lent_stream::end() {
-  // Asio's objects must not outlive their context, as this one may. We may be inside one of its calls.
+  // Asio's objects must not outlive their context, as this one may. We may be inside one of its
+  // calls.
   const std::shared_ptr<connection> ended = std::move(connection_);
   if (ended) ended->close();
   const base::unique_lock lock(mutex_);
@@ -136,7 +139,8 @@ void lent_stream::pump() {
   if (reading_.empty()) reading_.resize(4 << 10);
   if (reads) connection_->read_some(reading_, shared_from_this());
   if (writes)
-    connection_->write({reinterpret_cast<const std::uint8_t*>(writing_.data()), writing_.size()}, shared_from_this());
+    connection_->write({reinterpret_cast<const std::uint8_t*>(writing_.data()), writing_.size()},
+                       shared_from_this());
 }
 
 void lent_stream::read_completed(std::error_code error, std::size_t size) {

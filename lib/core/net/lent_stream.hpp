@@ -33,7 +33,8 @@ class lent_stream final : public connection_user, public std::enable_shared_from
 
   // For the component's thread. None of these waits.
 
-  /// `wake` is called under a mutex when read() or write() may succeed, or descriptor() has changed.
+  /// `wake` is called under a mutex when read() or write() may succeed, or descriptor() has
+  /// changed.
   void notify(std::function<void()> wake);
   /// The socket to wait for instead, or -1.
   int descriptor() const;

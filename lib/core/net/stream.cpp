@@ -103,10 +103,12 @@ void stream::resize_read_buffer(std::size_t last_read) {
 void stream::receive(std::span<const std::uint8_t> bytes) {
   if (!opening_) return deliver_frames(bytes);
   opening_->append_range(bytes);
-  const bool is_preamble = lent_stream::magic.starts_with(opening_->substr(0, lent_stream::magic.size()));
+  const bool is_preamble =
+      lent_stream::magic.starts_with(opening_->substr(0, lent_stream::magic.size()));
   if (is_preamble && opening_->size() < lent_stream::preamble_size) return;
   const std::string all = *std::exchange(opening_, std::nullopt);
-  if (!is_preamble) return deliver_frames({reinterpret_cast<const std::uint8_t*>(all.data()), all.size()});
+  if (!is_preamble)
+    return deliver_frames({reinterpret_cast<const std::uint8_t*>(all.data()), all.size()});
   std::unique_ptr<connection> taken = std::move(connection_);
   abort();
   set_.handler_.stream_ended(id_, {});

@@ -135,7 +135,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   std::vector<std::uint8_t> read_buffer_ = std::vector<std::uint8_t>(min_read);
   wire::frame_reader reader_;
   /// An accepted stream's first bytes, for as long as they may be a preamble.
-  std::optional<std::string> opening_ = swim::is_accepted(id_) ? std::optional<std::string>("") : std::nullopt;
+  std::optional<std::string> opening_ =
+      swim::is_accepted(id_) ? std::optional<std::string>("") : std::nullopt;
   wire::stream_handshake handshake_{!swim::is_accepted(id_)};
   // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;

@@ -39,7 +39,8 @@ class stream_handler {
     stream_ended(ended.id(), errc::wrong_transport);
   }
   /// An accepted stream has ended, because it has begun with a lent_stream's preamble.
-  virtual void preamble_received(std::unique_ptr<connection> /*taken*/, const std::string& /*first_bytes*/) {}
+  virtual void preamble_received(std::unique_ptr<connection> /*taken*/,
+                                 const std::string& /*first_bytes*/) {}
   /// Whether a cluster member runs on the host `source` (an address without its port; see
   /// host_of()). Near its limit of streams, the set accepts connections only from such hosts.
   virtual bool has_member_at(const endpoint& source) = 0;

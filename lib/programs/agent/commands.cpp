@@ -15,8 +15,8 @@
 
 #include "base/input.hpp"
 #include "base/text.hpp"
-#include "internal/operator_commands.hpp"
 #include "internal/flags.hpp"
+#include "internal/operator_commands.hpp"
 
 namespace {
 

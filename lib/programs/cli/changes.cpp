@@ -1,4 +1,5 @@
 // The commands that change a member.
+#include <algorithm>
 #include <iostream>
 #include <thread>
 
@@ -35,6 +36,8 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
     for (const auto& each : status.at(field))
       if (each == name) return problems_of(status);
   }
+  if (std::ranges::contains(status.value("moving", std::vector<std::string>()), name))
+    return name + " is moving data";
   return await_confirmation(call, name, phase);
 }
 

@@ -143,7 +143,8 @@ std::string client::send(const char* method, const std::string& target,
                          const std::function<void(std::string&)>& consume) const {
   using enum http_client::outcome;
   auto received = exchange(
-      given_, {method, target, "", given_.bearer_token.empty() ? "" : "Bearer " + given_.bearer_token},
+      given_,
+      {method, target, "", given_.bearer_token.empty() ? "" : "Bearer " + given_.bearer_token},
       consume);
   if (received.is_untrusted) {
     throw failure(exit_failed, "failed to verify the certificate of " + given_.address + ": " +
@@ -154,7 +155,8 @@ std::string client::send(const char* method, const std::string& target,
   if (received.ending == too_large)
     throw failure(exit_failed, "the response from " + given_.address + " is too large");
   if (received.ending == not_connected)
-    throw failure(exit_try_again, "failed to connect to " + given_.address + "; is the member running?");
+    throw failure(exit_try_again,
+                  "failed to connect to " + given_.address + "; is the member running?");
   if (received.ending != complete)
     throw failure(exit_try_again, "no response from " + given_.address +
                                       ": the request timed out or the connection was closed");
@@ -163,14 +165,15 @@ std::string client::send(const char* method, const std::string& target,
   // The server may repeat our request in its response, and our error message must not show the
   // bearer token.
   for (std::size_t at = 0;
-       !given_.bearer_token.empty() && (at = body.find(given_.bearer_token, at)) != body.npos; at += 7)
+       !given_.bearer_token.empty() && (at = body.find(given_.bearer_token, at)) != body.npos;
+       at += 7)
     body.replace(at, given_.bearer_token.size(), "[token]");
   if (received.status == 401) {
-    throw failure(
-        exit_failed,
-        given_.address +
-            (given_.bearer_token.empty() ? " requires a bearer token" : " rejected the bearer token") +
-            "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN");
+    throw failure(exit_failed,
+                  given_.address +
+                      (given_.bearer_token.empty() ? " requires a bearer token"
+                                                   : " rejected the bearer token") +
+                      "; specify the token with --control-token-file or LIFERING_CONTROL_TOKEN");
   }
   if ((received.status >= 502 && received.status <= 504) && !body.starts_with('{')) {
     throw failure(exit_try_again, "the proxy at " + given_.address + " responded with status " +

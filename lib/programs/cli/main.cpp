@@ -29,8 +29,8 @@ struct command {
 };
 
 /// The commands that wait for a change. After the timeout, the member gets 5 s to explain it.
-constexpr std::string_view waiting_commands[] = {"rolling", "pin",      "unpin", "dedicate", "watch",
-                                                 "drain",   "uncordon", "leave", "join"};
+constexpr std::string_view waiting_commands[] = {
+    "rolling", "pin", "unpin", "dedicate", "watch", "drain", "uncordon", "leave", "join"};
 
 /// The default timeout, in seconds, of the commands for which the member queries its peers. With
 /// `--profile wan`, it waits 15 s for an unresponsive peer, and may do so several times.
@@ -137,7 +137,8 @@ programs::syntax syntax_for(invocation& call, extra_flags& extra) {
   syntax.flags = {
       {"json", "", "print JSON, one object per line", programs::store(call.as_json)},
       {"at", "ADDRESS",
-       "control address of the target member: a Unix socket path, HOST:PORT, or https://HOST[:PORT] "
+       "control address of the target member: a Unix socket path, HOST:PORT, or "
+       "https://HOST[:PORT] "
        "for a TLS proxy. The default is "
        "$LIFERING_CONTROL. If that variable is not set, lifering looks for a single socket in "
        "/run/lifering and $XDG_RUNTIME_DIR/lifering",

@@ -40,7 +40,8 @@ std::string reason_to_keep_running(const json& status, const std::string& name) 
   const auto indispensable = status.value("indispensable", string_list());
   if (std::ranges::count(indispensable, name) == 0) return "";
   if (status.contains("lacking_room") && !status.at("lacking_room").empty())
-    return "restarting " + name + " fills the handoff maps of other members, so that they reject new keys";
+    return "restarting " + name +
+           " fills the handoff maps of other members, so that they reject new keys";
   return "restarting " + name +
          " takes other members below their quorum, so that they stop serving";
 }
@@ -212,6 +213,8 @@ class rolling_restart {
       if ((is_target || before.at("phase") == "serving") && current.at("phase") != wanted)
         return name + " is " + current.value("phase", "");
     }
+    if (const json moving = latest_status_.value("moving", json::array()); !moving.empty())
+      return "data is moving on " + joined(moving);
     if (is_restarted && latest_status_.value("well", false)) return "";
     return await_confirmation(call_, target.value("name", ""),
                               is_restarted ? "serving" : "draining");

@@ -35,9 +35,15 @@ std::string event_text(const json& event) {
       line << " (state in memory may be reloaded)";
   } else if (const json member = event.value("member", json()); member.is_object()) {
     line << member.value("name", "") << " at " << member.value("address", "");
-    for (const std::string& field : event.value("changed", std::vector<std::string>()))
-      line << ", " << field << ' '
-           << programs::json_text(member.contains(field) ? member.at(field) : "changed");
+    const bool has_no_quorum = member.value("below_quorum", false);
+    for (const std::string& field : event.value("changed", std::vector<std::string>())) {
+      if (field == "below_quorum") {
+        line << (has_no_quorum ? ", no quorum" : ", has its quorum");
+      } else if (field != "phase" || !has_no_quorum) {
+        line << ", " << field << ' '
+             << programs::json_text(member.contains(field) ? member.at(field) : "changed");
+      }
+    }
   } else {  // The event has one of these three fields, unless it says that the member is ready.
     line << event.value("connectivity", event.value("cause", event.value("reason", "ready")));
   }
@@ -59,7 +65,10 @@ int run_members(const invocation& call) {
     const auto share = shares.find(text("name"));
     const bool gone = text("state") == "failed" || text("state") == "left";
     rows.push_back(
-        {text("name"), text("state"), gone ? "" : text("phase"),
+        {text("name"), text("state"),
+         gone                                ? ""
+         : each.value("below_quorum", false) ? "no quorum"
+                                             : text("phase"),
          decimal(share == shares.end() ? 0 : 100 * share->second.at(0), 1, "%"), text("address"),
          text("zone"), text("service"),
          known("since") ? age_text(view.value("now", 0.0) - each.value("since", 0.0)) : "",

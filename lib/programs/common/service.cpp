@@ -63,7 +63,8 @@ static void report_changes(const lifering::base::logger& log, const loaded_setti
     log(lifering::log_level::warning,
         "Changed settings in " + file.path +
             " have no effect, even after a restart, because the command line or the environment "
-            "sets them: " + overridden + '.');
+            "sets them: " +
+            overridden + '.');
   }
   if (effective.empty() && overridden.empty())
     log(lifering::log_level::info, "The settings in " + file.path + " have not changed.");
@@ -80,8 +81,7 @@ void reload(const lifering::cluster& member, const lifering::detail::member_sett
                           const std::string& detail) {
     has_secrets = true;
     if (reloaded) return log(lifering::log_level::info, "Reloaded the " + what + detail);
-    log(
-        lifering::log_level::warning,
+    log(lifering::log_level::warning,
         "Failed to reload the " + what + "; keeping the current ones: " + reloaded.message());
   };
   if (const auto& keys = settings.options.keyring; keys && !keys->file().empty()) {

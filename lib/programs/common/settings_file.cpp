@@ -9,6 +9,7 @@
 #include "base/input.hpp"
 #include "base/text.hpp"
 #include "common/toml_guard.hpp"
+#include "internal/without_keys.hpp"
 
 namespace programs {
 namespace {
@@ -51,6 +52,8 @@ std::string excerpt(std::string_view text, std::size_t number, std::span<const f
   std::string_view line;
   while (lines.number() < number && !text.empty())
     line = base::trimmed(lines.take(text).value_or(""));
+  if (lifering::detail::without_keys(std::string(line)) == "<secret>")
+    return " (<secret>, as in a key file)";
   const std::string name = flag_name_of(line.substr(0, line.find_first_of("=: \t")));
   const bool is_harmless = std::ranges::contains(flags, name, &flag::name) &&
                            !name.contains("token") && !name.contains("key");
@@ -101,7 +104,8 @@ value_map read_settings_file(const std::string& path, std::span<const flag> flag
   const toml::value document = parse_toml(path, *text, guarded, flags);
   value_map values;
   for (const auto& [key, value] : document.as_table()) {
-    const std::string place = " in " + path + ", line " + std::to_string(guarded.original_line(line_of(value)));
+    const std::string place =
+        " in " + path + ", line " + std::to_string(guarded.original_line(line_of(value)));
     const std::string name = flag_name_of(key);
     if (value.is_table())
       throw usage_error("unexpected section " + base::quoted(key) + place + "; remove it");

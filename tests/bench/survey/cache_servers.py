@@ -1,7 +1,7 @@
 """lifering-cache beside one memcached. Each has one thread for its clients, which all connect to the first server."""
 import time
 
-from measuring import HOST, Server, compare, exchange, listen
+from measuring import HOST, KEY, Server, compare, exchange, listen
 
 CONNECTIONS = 8
 
@@ -33,13 +33,15 @@ def cache_servers(programs, _, cleanup):
     def cluster(port, size, *words):
         return Server(port, [listen(cleanup, each, programs / "lifering-cache", "--name", str(each), "--cluster", "survey",
                                     "--threads", "1", "--clients", f"{HOST}:{each}", "--bind", f"{HOST}:{each + 100}",
-                                    "--seeds", f"{HOST}:{port + 100}", "--memory", "1024", "--log", "error", *words)
+                                    "--seeds", f"{HOST}:{port + 100}", "--memory", "1024", "--log", "error", *words,
+                                    env={"LIFERING_KEY": KEY})
                              for each in range(port, port + size)])
 
     memcached = listen(cleanup, 11300, "memcached", "-u", "nobody", "-t", "1", "-m", "1024", "-l", HOST, "-p", "11300")
-    servers = {"memcached": Server(11300, [memcached]), "lifering-cache": cluster(11310, 1), "Three lifering-cache": cluster(11320, 3),
+    peers = {"memcached": Server(11300, [memcached])}
+    servers = {"lifering-cache": cluster(11310, 1), "Three lifering-cache": cluster(11320, 3),
                "Three lifering-cache, 2 replicas": cluster(11330, 3, "--replicas", "2")}
     time.sleep(3)  # The shards move meanwhile.
     for verb, size, depth, turns in [("get", 100, 1, 200), ("get", 100, 50, 40), ("multi-get", 100, 100, 40), ("get", 100_000, 1, 30),
                                      ("multi-get", 10_000, 50, 6), ("set", 100, 1, 200), ("set", 100, 50, 20), ("set", 100_000, 1, 30)]:
-        yield from compare(f"{verb} of {size} B" + f", {depth} at a time" * (depth > 1), servers, load(verb, size, depth, turns))
+        yield from compare(f"{verb} of {size} B" + f", {depth} at a time" * (depth > 1), peers, servers, load(verb, size, depth, turns))

@@ -13,7 +13,7 @@ void calls(std::deque<lifering::cache_node>& nodes, std::size_t size, const std:
   const std::string of = with(size, "B") + how;
   const auto load = [&](const std::string&) -> lifering::loaded { return value; };
   lifering::cache ours(nodes[0], of, load, {.near_time = 0ms});
-  const lifering::cache theirs(nodes[1], of, load);
+  lifering::cache theirs(nodes[1], of, load);
   const bool is_large = size > 100'000;
   const std::size_t count = is_large ? 16 : 200;
   const std::vector<std::string> values(count, value);
@@ -41,6 +41,18 @@ void calls(std::deque<lifering::cache_node>& nodes, std::size_t size, const std:
     row({"cache set()" + where, count,
          [&](std::size_t i) { ours.set(hot[i % count], given).or_throw(); }},
         other);
+    if (is_local) continue;
+    const job set{"its set()", count,
+                  [&](std::size_t i) { ours.set(hot[i % count], given).or_throw(); }};
+    // For a large value that has not changed, only its version travels.
+    job changed{"cache hit of a changed value" + where, count,
+                [&](std::size_t i) { ours.get(hot[i % count]).or_throw(); }};
+    changed.round = [&, read = changed.round] {
+      for (const std::string& each : hot)
+        theirs.set(each, given).or_throw();
+      return read();
+    };
+    row(changed, set);
   }
 }
 
@@ -66,8 +78,8 @@ void on_nodes(unsigned replicas, bool is_encrypted) {
 
 void caches() {
   on_nodes(1, /*is_encrypted=*/false);
-  on_nodes(2, /*is_encrypted=*/false);
   on_nodes(1, /*is_encrypted=*/true);
+  on_nodes(2, /*is_encrypted=*/true);
 }
 
 }  // namespace survey

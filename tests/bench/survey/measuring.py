@@ -1,6 +1,7 @@
 """Compares the CPU time of server processes under the same load."""
 import collections
 import contextlib
+import functools
 import os
 import re
 import socket
@@ -11,6 +12,7 @@ import time
 from servers import eventually, start
 
 HOST = "127.0.0.1"
+KEY = "7" * 64  # Every cluster is encrypted, as in production.
 Row = collections.namedtuple("Row", "name nanoseconds yardstick yardstick_nanoseconds")
 Server = collections.namedtuple("Server", "port processes")
 BUFFER = bytearray(16 << 20)
@@ -44,17 +46,16 @@ def cost(processes, load):
     return (cpu_nanoseconds(processes) - before) / requests
 
 
-def compare(case, servers, load):
-    """The first of `servers`, which maps names to a Server, is the peer. They take turns, and each ratio is a median."""
-    peer, *ours = servers
-    ours = [name for name in ours if is_wanted(f"{name}: {case}")]
+def compare(case, peers, servers, load):
+    """Compares each of `servers` with the fastest of `peers`. Both map names to a Server. All take turns, and each ratio is a median."""
+    ours = {name: server for name, server in servers.items() if is_wanted(f"{name}: {case}")}
     costs = collections.defaultdict(list)
     for _ in range(7 if ours else 0):
-        for name in peer, *ours:
-            costs[name].append(cost(servers[name].processes, lambda: load(servers[name].port)))
+        for name, server in (peers | ours).items():
+            costs[name].append(cost(server.processes, functools.partial(load, server.port)))
     for name in ours:
-        ratio, base = statistics.median(a / b for a, b in zip(costs[name], costs[peer])), statistics.median(costs[peer])
-        yield Row(f"{name}: {case}", ratio * base, peer, base)
+        base, peer = min((statistics.median(costs[each]), each) for each in peers)
+        yield Row(f"{name}: {case}", statistics.median(a / b for a, b in zip(costs[name], costs[peer])) * base, peer, base)
 
 
 def exchange(port, requests, is_complete, turns):

@@ -1,26 +1,38 @@
-"""The HTTP router beside HAProxy. Each has one thread, and nginx is their server."""
+"""The HTTP router beside the faster of HAProxy and nginx. Each has one thread, and another nginx is their server."""
 import urllib.request
 
-from measuring import BUFFER, HOST, Server, compare, eventually, exchange, listen
+from measuring import BUFFER, HOST, KEY, Server, compare, eventually, exchange, listen
+
+
+def run_nginx(cleanup, directory, port, settings):
+    temporary = " ".join(f"{kind}_temp_path {directory};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    (directory / f"{port}.conf").write_text(f"""
+        daemon off; master_process off; pid {directory}/{port}.pid; error_log stderr; events {{}}
+        http {{ access_log off; keepalive_requests 1000000; client_max_body_size 0; {temporary} {settings} }}""")
+    return listen(cleanup, port, "nginx", "-e", "stderr", "-c", directory / f"{port}.conf")
 
 
 def start_nginx(cleanup, directory):
     """It reads each request's body, and sends the file that the path names."""
-    temporary = " ".join(f"{kind}_temp_path {directory};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    (directory / "nginx.conf").write_text(f"""
-        daemon off; master_process off; pid {directory}/pid; error_log stderr; events {{}}
-        http {{
-          access_log off; keepalive_requests 1000000; client_max_body_size 0; sendfile on; root {directory}; {temporary}
-          server {{
-            listen {HOST}:8000; listen unix:{directory}/socket;
-            location = / {{ return 200 ok; }}
-            location = /upload {{
-              client_body_buffer_size 16m; proxy_pass http://unix:{directory}/socket:/;
-              proxy_pass_request_body off; proxy_set_header Content-Length "";
-            }}
+    run_nginx(cleanup, directory, 8000, f"""
+        sendfile on; root {directory};
+        server {{
+          listen {HOST}:8000; listen unix:{directory}/socket;
+          location = / {{ return 200 ok; }}
+          location = /upload {{
+            client_body_buffer_size 16m; proxy_pass http://unix:{directory}/socket:/;
+            proxy_pass_request_body off; proxy_set_header Content-Length "";
           }}
         }}""")
-    listen(cleanup, 8000, "nginx", "-e", "stderr", "-c", directory / "nginx.conf")
+
+
+def start_nginx_proxy(cleanup, directory):
+    """It keeps its connections, streams bodies, and has large buffers."""
+    return run_nginx(cleanup, directory, 8007, f"""
+        upstream app {{ server {HOST}:8000; keepalive 32; keepalive_requests 1000000; }}
+        proxy_buffering off; proxy_request_buffering off; proxy_buffer_size 128k; proxy_buffers 4 128k; client_body_buffer_size 128k;
+        proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header X-Forwarded-For $remote_addr;
+        server {{ listen {HOST}:8007; location / {{ proxy_pass http://app; }} }}""")
 
 
 def start_haproxy(cleanup, directory):
@@ -55,20 +67,20 @@ def routers(programs, directory, cleanup):
         return listen(cleanup, port, programs / "bench_survey", "router", *words, env={
             "LIFERING_NAME": str(port), "LIFERING_CLUSTER": "survey", "LIFERING_SERVICE": f"{HOST}:{port}", "LIFERING_LOG": "error",
             "LIFERING_BIND": f"{HOST}:{port + 100}", "LIFERING_SEEDS": f"{HOST}:{(seed or port) + 100}", "LIFERING_WEIGHT": str(weight),
-            "LIFERING_CONTROL": f"{HOST}:{port + 200}"})
+            "LIFERING_CONTROL": f"{HOST}:{port + 200}", "LIFERING_KEY": KEY})
 
     start_nginx(cleanup, directory)
     tcp = f"{HOST}:8000"
-    servers = {"HAProxy": Server(8001, [start_haproxy(cleanup, directory)]),
-               "Router": Server(8002, [router(8002, tcp)]),
+    peers = {"HAProxy": Server(8001, [start_haproxy(cleanup, directory)]), "nginx": Server(8007, [start_nginx_proxy(cleanup, directory)])}
+    servers = {"Router": Server(8002, [router(8002, tcp)]),
                "Router by a Unix socket": Server(8003, [router(8003, directory / "socket")]),
                "Router with shared connections": Server(8004, [router(8004, tcp, "share")]),
                "Two routers, forwarded": Server(8006, [router(8005, tcp), router(8006, tcp, seed=8005, weight=0)])}
     eventually(lambda: b"\nlifering_ring_nodes 0" not in urllib.request.urlopen(f"http://{HOST}:8206/metrics").read())
-    yield from compare("write of 100 B", servers, load(directory, 100, upload=100))
+    yield from compare("write of 100 B", peers, servers, load(directory, 100, upload=100))
     del servers["Router with shared connections"]
-    yield from compare("read", servers, load(directory, 150))
-    yield from compare("read with 40 headers", servers, load(directory, 100, headers=40))
+    yield from compare("read", peers, servers, load(directory, 150))
+    yield from compare("read with 40 headers", peers, servers, load(directory, 100, headers=40))
     for size, name, turns in (30_000, "30 KB", 60), (10**6, "1 MB", 5), (10**7, "10 MB", 1):
-        yield from compare(f"download of {name}", servers, load(directory, turns, download=size))
-        yield from compare(f"upload of {name}", servers, load(directory, turns, upload=size))
+        yield from compare(f"download of {name}", peers, servers, load(directory, turns, download=size))
+        yield from compare(f"upload of {name}", peers, servers, load(directory, turns, upload=size))

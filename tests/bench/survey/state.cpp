@@ -1,8 +1,10 @@
 // State in memory: state_map, handoff_map and ownership.
+#include <lifering/cache.hpp>
 #include <lifering/handoff_map.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/ownership/testing.hpp>
 #include <lifering/state_map.hpp>
+#include <semaphore>
 #include <unordered_map>
 
 #include "members.hpp"
@@ -25,7 +27,7 @@ job locks(const std::string& name, std::size_t calls, auto& map, auto key_of) {
   return {name, calls, [&map, key_of](std::size_t i) {
             auto held = map.lock(key_of(i)).or_throw();
             if (!held.has_value()) held.emplace(1);
-            if constexpr (requires { held.commit(); }) held.commit();
+            if constexpr (!requires { held.peek(); }) held.commit();
           }};
 }
 
@@ -41,7 +43,7 @@ void maps(std::size_t capacity, std::size_t hot_keys) {
   members group(1);
   lifering::state_map<int> loaded(group.all[0], {.capacity = capacity});
   lifering::handoff_map<int> moved(
-      group.all[0], {.name = "numbers", .capacity = capacity},
+      group.all[0], {.name = "numbers", .capacity = capacity, .backups = 0},
       {.save = [](int) { return std::string(); }, .restore = [](std::string_view) { return 0; }});
   group.start();
   std::this_thread::sleep_for(4s);  // The tokens settle.
@@ -52,6 +54,71 @@ void maps(std::size_t capacity, std::size_t hot_keys) {
   const job hit = locks("state_map, hit" + of, key_count, loaded, among(hot_keys));
   row(hit, locked_map(key_count, among(hot_keys)));
   row(locks("handoff_map, hit" + of, key_count, moved, among(hot_keys)), hit);
+}
+
+/// Two encrypted members, each with a map and a cache with two replicas.
+void backups(std::size_t size) {
+  using map = lifering::handoff_map<std::string>;
+  members group(2, encrypt);
+  std::deque<map> maps;
+  std::deque<lifering::cache_node> nodes;
+  std::deque<lifering::cache> caches;
+  for (lifering::cluster& each : group.all) {
+    maps.emplace_back(each, lifering::handoff_map_options{.name = "texts"},
+                      lifering::handoff_functions<std::string>{
+                          .save = [](const std::string& text) { return text; },
+                          .restore = [](std::string_view text) { return std::string(text); }});
+    caches.emplace_back(nodes.emplace_back(each, lifering::cache_node_options{.replicas = 2}),
+                        "texts",
+                        [](const std::string&) -> lifering::loaded { return std::string(); });
+  }
+  group.start();
+  for (lifering::cache_node& each : nodes)
+    each.wait_balanced(60s).or_throw();
+  std::vector<std::string> own;
+  for (std::size_t i = 0; own.size() < 1000; ++i)
+    if (group.all[0].owns(key(i))) own.push_back(key(i));
+  const auto lock = [&](std::size_t i) { return maps[0].lock(own[i % own.size()]).or_throw(); };
+  const auto change = [&](std::size_t i) {
+    auto held = lock(i);
+    ++held.get_or_emplace(size, 'v')[0];
+    return held;
+  };
+  const lifering::loaded value(std::string(size, 'v'));
+  const job set{"the cache's set() with 2 replicas", 1000,
+                [&](std::size_t i) { caches[0].set(own[i % own.size()], value).or_throw(); }};
+  const std::string of = with(size, "B");
+  row({"handoff_map, commit()" + of, 1000, [&](std::size_t i) { change(i).commit().or_throw(); }},
+      set);
+  row({"handoff_map, end of a blocking lock" + of, 1000, [&](std::size_t i) { use(change(i)); }},
+      set);
+  std::counting_semaphore<> places(32);
+  row({"handoff_map, 32 commits at a time" + of, 10'000,
+       [&](std::size_t i) {
+         places.acquire();
+         maps[0].lock(own[i % own.size()], [&](auto held) {
+           ++held->get_or_emplace(size, 'v')[0];
+           held->commit([&](const lifering::result<>&) { places.release(); });
+         });
+       }},
+      set);
+  for (int place = 0; place < 32; ++place)
+    places.acquire();
+  const job yardstick = locked_map(key_count, among(own.size()));
+  row({"handoff_map with a backup, peek()" + of, key_count,
+       [&](std::size_t i) { use(lock(i).peek()); }},
+      yardstick);
+  row({"handoff_map with a backup, unchanged value()" + of, key_count,
+       [&](std::size_t i) { use(lock(i).get_or_emplace(size, 'v')); }},
+      yardstick);
+  row({"handoff_map, for_each(), each object" + of, 10 * own.size(),
+       [&](std::size_t i) {
+         if (i % own.size() == 0)
+           maps[0]
+               .for_each([](std::string_view, const std::string& text) { use(text); })
+               .or_throw();
+       }},
+      yardstick);
 }
 
 void ownership() {
@@ -75,6 +142,8 @@ void ownership() {
 void state() {
   maps(100'000, 1000);
   maps(2'000'000, 60'000);
+  for (const std::size_t size : {100U, 1000U, 50'000U})
+    backups(size);
   ownership();
 }
 

@@ -2,7 +2,7 @@
 
     survey.py DIRECTORY_OF_THE_PROGRAMS [PART...]
 
-The parts are rings, clusters, state, caches, grpc, routers, cache_servers, groupcache and tools. The variable ONLY may have a
+The parts are rings, clusters, state, caches, grpc, routers, limiters, cache_servers, groupcache and tools. The variable ONLY may have a
 pattern for the rows. Each figure is CPU time. All processes share one core, because waking another core costs more than a request,
 and varies. It needs root, for a network namespace.
 """
@@ -17,6 +17,7 @@ sys.path += [str(pathlib.Path(__file__).resolve().parents[2] / each) for each in
 import namespaces
 from cache_servers import cache_servers
 from groupcache import groupcache
+from limiters import limiters
 from measuring import Row, is_wanted
 from routers import routers
 from tools import tools
@@ -36,7 +37,7 @@ def duration(nanoseconds):
 
 
 PARTS = {**{name: library(name) for name in ("rings", "clusters", "state", "caches", "grpc")},
-         **{each.__name__: each for each in (routers, cache_servers, groupcache, tools)}}
+         **{each.__name__: each for each in (routers, limiters, cache_servers, groupcache, tools)}}
 
 namespaces.isolate()
 os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})

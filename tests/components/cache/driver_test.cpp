@@ -325,7 +325,8 @@ TEST_CASE(
   a.values.reset();
   CHECK(returned == 1);
   CHECK(errors == all_stopped);
-  CHECK(!std::ranges::count(member_diagnostics(a.member).component_metrics(), "cache_hits", &metric::name));
+  CHECK(!std::ranges::count(member_diagnostics(a.member).component_metrics(), "cache_hits",
+                            &metric::name));
   a.node->wait_balanced(1min, slow);
   a.node.reset();
   CHECK(returned == 2);

@@ -382,7 +382,9 @@ TEST_CASE(
   CHECK_THAT(cache.remove("key").message(), mentions_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
-  const auto report = [&] { return lifering::member_diagnostics(odd.member).component_reports()["cache"]; };
+  const auto report = [&] {
+    return lifering::member_diagnostics(odd.member).component_reports()["cache"];
+  };
   REQUIRE(
       holds_eventually([&] { return report().summary.find("segment_bits") != std::string::npos; }));
   CHECK(report().available);

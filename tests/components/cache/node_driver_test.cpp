@@ -126,9 +126,10 @@ TEST_CASE("a node rejects requests beyond max_requests, and counts each key that
   CHECK(reads.get().at(1).error() == std::errc::io_error);
   CHECK(a.node.stats().failed == 4);
   CHECK(!write_key(a.node, "key", "throw"));
-  CHECK(std::ranges::count_if(member_diagnostics(a.member).component_metrics(), [](const metric& each) {
-          return each.name == "cache_request_failures" && each.value == 5;
-        }) == 1);
+  CHECK(std::ranges::count_if(member_diagnostics(a.member).component_metrics(),
+                              [](const metric& each) {
+                                return each.name == "cache_request_failures" && each.value == 5;
+                              }) == 1);
 
   // clear() has more shards to clear than that, so it clears two at a time.
   frozen = freeze(a.node);

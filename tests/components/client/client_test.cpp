@@ -444,7 +444,7 @@ TEST_CASE(
   CHECK((lifering::ring_client_options{.members = {"/s"}, .heartbeat = 30001ms}.validate()));
   CHECK((lifering::ring_client_options{.members = {"/s"}, .timeout = 99ms}.validate()));
 
-  for (const char* address : {"", "10.0.0.1", "host", "[::1]", "http://host:80", "host:0"})
+  for (const char* address : {"", "10.0.0.1", "host", "[::1]", "ftp://host:80", "host:0"})
     CHECK(lifering::ring_client_options{.members = {address}}.validate());
   for (const char* address : {"10.0.0.1:7946", "host:80", "[::1]:80", "srv:shop", "/run/a.sock"})
     CHECK_FALSE(lifering::ring_client_options{.members = {address}}.validate());

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shutil
 import socket
 import subprocess
 import sys
@@ -12,6 +13,15 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "support/hosts"))
 from servers import PATIENCE, eventually
+
+
+def accessibility_checker(directory):
+    """The source of axe-core, which is installed below `directory` at the first call. None if that fails."""
+    version = "4.14.2"
+    script = directory / f"axe-{version}/node_modules/axe-core/axe.min.js"
+    if not script.exists() and shutil.which("npm"):
+        subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--prefix", script.parents[2], f"axe-core@{version}"], check=False)
+    return script.read_text() + ";0" if script.exists() else None
 
 
 class Tab(contextlib.ExitStack):
@@ -147,12 +157,27 @@ class Cluster(contextlib.ExitStack):
     def __init__(self, program):
         super().__init__()
         self.program, self.seed = program, None
+        self.control = self.reserve_address()
+        self.url = f"http://{self.control}/"
+
+    def reserve_address(self):
         # Bound but not listening: that reserves the port, and the agent can still take it.
         reserved = self.enter_context(socket.socket())
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("127.0.0.1", 0))
-        self.control = "%s:%d" % reserved.getsockname()
-        self.url = f"http://{self.control}/"
+        return "%s:%d" % reserved.getsockname()
+
+    def start_service(self, program, name, **variables):
+        """Starts an example that reads its options from the environment. It serves at its `url`."""
+        gossip, service = self.reserve_address(), self.reserve_address()
+        control = self.reserve_address() if self.seed else self.control
+        self.seed = self.seed or gossip
+        process = self.enter_context(subprocess.Popen([program], env={
+            "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "LIFERING_BIND": gossip, "LIFERING_SEEDS": self.seed, "LIFERING_LOG": "off",
+            "LIFERING_SERVICE": service, "LIFERING_CONTROL": control, "WINDOW": "1000000", **variables}))
+        self.callback(process.kill)
+        process.url = f"http://{service}/"
+        return process
 
     def start(self, name, *options, serves_page=False):
         options += ("--seeds", self.seed) if self.seed else ()

@@ -28,6 +28,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
     A response is a body, or a pair of a status and a body, or HANG_UP. A body is bytes, or a value for JSON."""
 
     def do_GET(self):
+        if self.path == "/ready":  # The command checks for a sign of life when a response takes long.
+            self.wfile.write(b"HTTP/1.1 200 X\r\nContent-Length: 0\r\n\r\n")
+            return
         self.server.requests.append(f"{self.command} {urllib.parse.unquote_plus(self.path)}".rstrip("?"))
         self.server.headers = self.headers
         responses = self.server.responses
@@ -244,7 +247,7 @@ class Errors(Case):
             **{f"status --timeout {text}": f'invalid value "{text}" for --timeout: expected seconds from 0 to 600, or such a duration with the unit ms, s, m, h or d'
                for text in ("600.1", "11m", "1x")},
             "status --timeout 0": 'invalid value "0" for --timeout: expected more than 0 seconds',
-            **{f"status --at {text}": f'invalid control address "{text}": expected HOST:PORT or a Unix socket path' for text in ("h", "h:0", "h:x", ":1", "a@h:1", "[127.0.0.1]:1", "https://h:1")},
+            **{f"status --at {text}": f'invalid control address "{text}": expected HOST:PORT, https://HOST[:PORT] or a Unix socket path' for text in ("h", "h:0", "h:x", ":1", "a@h:1", "[127.0.0.1]:1", "ftp://h:1")},
         }.items():
             self.check_error(line, [], 2, message)
             self.assertEqual(self.server.requests, [])
@@ -378,11 +381,18 @@ class Rolling(Case):
             ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "no other member can take over the keys of a"),
             ("", status(A, B, indispensable=["a"]), 1,
              nothing + BELOW_QUORUM.format("a") + "; add a member first, or accept the outage with --force"),
+            ("", status(A, B, indispensable=["b"], lacking_room=["a"]), 1, nothing + "restarting b fills the handoff maps of other members, "
+             "so that they reject new keys; add a member first, or accept the outage with --force"),
             ("", status(member("-x"), A), 1, '"-x' + unsafe),
             ("a 'b c'", status(A, member("b c")), 1, '"b c' + unsafe),
         ]:
             self.check_error(f"rolling {names} -- echo {{name}}", [first], code, message)
             self.assertEqual(self.server.requests, ["GET /status"])
+
+    def test_the_next_step_waits_while_data_moves(self):
+        responses = [*UNTIL_DRAINED, status(A, NEW_B, moving=["a"]), status(A, NEW_B)]
+        self.assertEqual(self.run_lifering("rolling b -- true", *responses)[0], 0)
+        self.assertEqual(self.server.requests[-2:], ["GET /status"] * 2)
 
     def test_an_indispensable_member_is_restarted_only_by_force(self):
         for options, needed, warning in ("", ["a"], ""), ("--force", ["a", "b"], "warning: " + BELOW_QUORUM.format("b")):

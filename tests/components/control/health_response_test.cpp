@@ -49,7 +49,11 @@ TEST_CASE("a condition tells a member without a quorum from one that doesn't rep
   CHECK(below.encode() == lifering_test::bytes_from_hex("4803 5001 5801"));
   const member_condition uncordoned{.quorum = 3, .overrides_quorum = true};
   CHECK(uncordoned.encode() == lifering_test::bytes_from_hex("4803 6001"));
-  for (const auto& each : {below, uncordoned, member_condition{.quorum = 0}, member_condition{}})
+  const member_condition lossy{
+      .is_on_schedule = true, .unprotected_keys = 5, .loss_age = std::chrono::seconds(0)};
+  CHECK(lossy.encode() == lifering_test::bytes_from_hex("7001 800105 880100"));
+  for (const auto& each :
+       {below, uncordoned, lossy, member_condition{.quorum = 0}, member_condition{}})
     CHECK((member_condition::decode(each.encode()) == each));
 }
 

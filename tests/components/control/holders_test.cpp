@@ -7,8 +7,8 @@
 #include <lifering/testing.hpp>
 #include <stdexcept>
 
-#include "support.hpp"
 #include "internal/internal_services.hpp"
+#include "support.hpp"
 #include "support/assertions/sanitized.hpp"
 #include "support/members/members.hpp"
 

@@ -421,7 +421,8 @@ TEST_CASE_METHOD(managed_trio,
   CHECK_FALSE(lifering::monitor(a.member).join({own_host() + ":1"}, 1s));
   CHECK(lifering::monitor(a.member).join(seeds_of(stranger.member)).error() ==
         lifering::errc::wrong_key);
-  REQUIRE(eventually([this] { return lifering::member_diagnostics(a.member).failing_seeds().size() == 2; }));
+  REQUIRE(eventually(
+      [this] { return lifering::member_diagnostics(a.member).failing_seeds().size() == 2; }));
   CHECK(eventually([this] { return b.status().find(R"("well":true)") != std::string::npos; }));
   CHECK(eventually([this] { return a.rotate().status == 200; }));
 }

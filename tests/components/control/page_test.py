@@ -1,18 +1,28 @@
-"""The status page in a browser, with real agents: page_test.py chromium|firefox AGENT [CASE...]"""
+"""The status page in a browser, with real agents: page_test.py chromium|firefox AGENT [CASE...]
+
+The cases of `State` use the example rate_limiter, if it is beside AGENT.
+"""
+import contextlib
 import importlib.util
+import itertools
 import json
+import math
 import os
+import pathlib
+import re
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
 import unittest
 import urllib.request
 
-from browser import Browser, Cluster, Firefox, eventually
+from browser import Browser, Cluster, Firefox, accessibility_checker, eventually
 
 KIND, AGENT = {"chromium": Browser, "firefox": Firefox}[sys.argv[1]], sys.argv[2]
+LIMITER = pathlib.Path(AGENT).with_name("rate_limiter")
 HOSTILE = "<img src=x onerror=\"window.hacked=1\">"
 POD = "checkout-service-production-eu-central-1-7d9f8b6c5d-"
 fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
@@ -151,11 +161,59 @@ class Statements(PageCase):
         crash(offering[1])
         for _ in range(2):
             self.await_equal(lambda: browser.text("#answer"), "No member offers history.")
-            self.await_rows([])
+            self.await_rows(["new", "old"])
+            self.await_equal(lambda: (self.cell("new", "State"), self.cell("old", "State")), ("failed", "left"))
+            browser.await_text("#events", "new failed")
+            self.assertNotIn("keys moved", browser.text("#events"))
+            self.assertTrue(browser.texts("#ring .gap"))
             self.assertEqual(browser.evaluate("document.getElementById('service').value"), "history")
             self.reload()
         self.start("newest", "--named-service", "history=10.0.0.3:3")
         browser.await_text("#answer", "newest owns this key")
+
+    def test_the_picture_stays_if_another_ring_is_chosen_while_the_page_is_disconnected(self):
+        first = self.start("first", "--named-service", "history=10.0.0.1:1")
+        browser.open(self.url)
+        self.await_rows(["first"])
+        crash(first)
+        browser.await_text("h1", "first is not responding")
+        self.assertEqual(self.choose_ring("history"), "That ring is unknown while the page is disconnected.")
+        self.assertEqual((browser.text("#members-title"), len(browser.texts("#ring .zone"))), ("Members", 1))
+        self.await_rows(["first"])
+
+    def test_the_headline_agrees_with_the_row_of_a_suspect(self):
+        frozen = [self.start(name, "--profile", "wan") for name in ("first", "second", "frozen")][-1]
+        browser.open(self.url)
+        browser.await_text("h1", "All 3 members agree")
+        frozen.send_signal(signal.SIGSTOP)
+        shown = eventually(lambda: browser.evaluate("""[...document.querySelectorAll('[data-title=State]')]
+            .some(cell => cell.textContent === 'unresponsive') && document.querySelector('h1').textContent"""))
+        self.assertEqual(shown, '"frozen" is not responding.')
+
+    def test_below_the_quorum_the_consequence_leads_and_the_state_has_one_name(self):
+        last = [self.start(name, "--quorum", "3") for name in ("first", "second", "third")][-1]
+        browser.open(self.url)
+        browser.await_text("h1", "All 3 members agree")
+        crash(last)
+        self.await_equal(lambda: browser.text("h1"), "No key has an owner: the cluster has no quorum.")
+        self.await_equal(lambda: [self.cell(name, "State") for name in ("first", "second")], ["no quorum"] * 2)
+        eventually(lambda: re.search("second.* stopped serving: no quorum", browser.text("#events")))
+        self.assertNotIn("draining", browser.text("main"))
+        table = subprocess.check_output([pathlib.Path(AGENT).with_name("lifering"), "--at", self.cluster.control, "members"], text=True)
+        self.assertEqual(table.count("no quorum"), 2, table)
+
+    def test_the_list_of_events_is_not_called_empty_before_it_has_arrived(self):
+        self.start("first")
+        self.start("second")
+        eventually(lambda: len(self.get("members")["members"]) == 2)
+        with contextlib.ExitStack() as streams:  # While the member has no room for another stream, the page gets no events.
+            for _ in range(128):
+                streams.enter_context(fetch(self.url + "events"))
+            browser.open(self.url)
+            self.await_rows(["first", "second"])
+            self.assertEqual(browser.text("#events"), "Loading…")
+        self.start("third")
+        browser.await_text("#events", "second")
 
     def test_a_time_is_true_or_absent(self):
         self.start("first")
@@ -186,6 +244,73 @@ class Statements(PageCase):
         eventually(lambda: self.cell("third", "Since"))
 
 
+@unittest.skipUnless(LIMITER.exists(), "rate_limiter has not been built")
+class State(PageCase):
+    def start_limiters(self, **variables):
+        limiters = [self.cluster.start_service(LIMITER, name, **variables) for name in ("first", "second", "third")]
+        browser.open(self.url)
+        browser.await_text("h1", "All 3 members agree")
+        for number in range(60):
+            fetch(urllib.request.Request(limiters[0].url + "take", b"", {"X-Tenant": str(number)})).close()
+        return limiters
+
+    def test_each_member_has_its_figure_and_a_loss_names_its_member_and_age(self):
+        limiters = self.start_limiters(BACKUPS="0")
+        self.await_equal(lambda: sum(int(text.split()[1]) for text in browser.texts("#reports td")), 60)
+        self.assertEqual(browser.texts("#reports tbody th"), ["first", "second", "third"])
+        self.assertIn("Handoff on first only", browser.texts("#services h2"))
+        self.assertIn("no backups", browser.text("#reports td"))
+        crash(limiters[2])
+        browser.await_text("h1", '"third" has failed. State may have been lost.')
+        eventually(lambda: re.search(r'lost on "first" \(\d+ s ago\) and "second"', browser.text("#detail")))
+        self.assertNotIn("Objects lost", browser.text("#services"))
+
+    def test_a_restart_raises_no_alarm_but_state_without_a_backup_does(self):
+        limiters = self.start_limiters()
+        browser.evaluate("""window.alarms = []; new MutationObserver(() => alarms.push(...[...document.querySelectorAll('h1 .alarm')]
+            .map(() => document.getElementById('detail').textContent))).observe(document.body, { subtree: true, childList: true }); 0""")
+        limiters[2].terminate()
+        limiters[2].wait()
+        limiters[2] = self.cluster.start_service(LIMITER, "third")
+        self.await_equal(lambda: self.cell("third", "State"), "serving")
+        browser.await_text("h1", "All 3 members agree")
+        self.assertEqual(browser.evaluate("alarms"), [])
+        crash(limiters[1])
+        limiters[2].terminate()
+        browser.await_text("#detail", 'no backup on "first" (60 keys)')
+
+
+class Accessibility(PageCase):
+    def check(self):
+        found = browser.evaluate("axe.run().then(({ violations }) => violations.map(({ id, nodes }) => [id, nodes[0].html]))")
+        self.assertEqual(found, [])
+
+    def test_axe_finds_no_violation(self):
+        if not (checker := accessibility_checker(pathlib.Path(AGENT).parent)):
+            self.skipTest("axe-core could not be installed with npm")
+        token = self.cluster.enter_context(tempfile.NamedTemporaryFile("w"))
+        print("token-for-reading", file=token, flush=True)
+        self.start("first", "--control-read-token-file", token.name, "--zone", "a", "--named-service", "history=10.0.0.1:1", "--pin", "acme")
+        victim = self.start("victim", "--zone", "b")
+        self.start("third", "--zone", "c")
+        browser.open(self.url)
+        browser.await_text("h1", "Sign in")
+        browser.evaluate(checker)
+        self.check()
+        browser.type_into("#token", "token-for-reading\n")
+        browser.await_text("h1", "All 3 members agree")
+        crash(victim)
+        for how in [{"width": 1280}, {"width": 390}] + [{"scheme": "dark"}] * (KIND is Browser):
+            browser.evaluate("window.isOld = true")
+            browser.open(self.url + "?key=acme", **how)
+            eventually(lambda: browser.evaluate("!window.isOld && !!document.querySelector('#services table')"))
+            browser.await_text("#events", "victim failed")
+            browser.evaluate(checker)
+            self.check()
+        browser.evaluate("document.querySelector('main').append(document.createElement('input')); 0")
+        self.assertRaises(AssertionError, self.check)
+
+
 class SigningIn(PageCase):
     def start_with_token(self, option, token):
         file = self.cluster.enter_context(tempfile.NamedTemporaryFile("w"))
@@ -212,6 +337,12 @@ class SigningIn(PageCase):
         self.assertEqual(self.wrong_tokens(), [b"1"])
         self.assertNotIn("token", browser.evaluate("""JSON.stringify([location.href, document.cookie, localStorage,
             performance.getEntries().map(each => each.name)])"""))
+        browser.evaluate("window.isOld = true; document.getElementById('sign-out').click()")
+        eventually(lambda: browser.evaluate("!window.isOld && document.querySelector('h1')?.textContent === 'Sign in'"))
+        self.assertEqual(browser.texts("#members tr"), [])
+        browser.evaluate("document.getElementById('token').value = 'x'.repeat(40000); document.getElementById('submit').click()")
+        browser.await_text("h1", "That token is wrong")
+        self.assertFalse(browser.evaluate("document.getElementById('sign-in').hidden"))
 
     def test_a_replaced_token_is_reported_and_not_sent_again(self):
         first = self.start_with_token("--control-token-file", "token-of-yesterday")
@@ -267,6 +398,16 @@ class Names(PageCase):
                 self.assertIn(part, labels[name])
             self.assertLessEqual({"x2k4p", "m9q7z", "eu", "us"}, set(browser.texts("#members b")))
 
+    def test_the_headline_shows_names_as_the_table_does(self):
+        self.start("first")
+        names = [POD * 2 + suffix for suffix in ("x2k4p", 'm9"q7z')]
+        victims = [self.start(name) for name in names]
+        browser.open(self.url)
+        browser.await_text("h1", "All 3 members agree")
+        for victim in victims:
+            crash(victim)
+        browser.await_text("h1", f'"{names[1]}" and "{names[0]}" have failed')
+
     def test_nothing_scrolls_sideways_or_is_cut_off(self):
         service = "s" * 200
         for letter in "ab":
@@ -299,13 +440,14 @@ class Finding(PageCase):
         self.await_equal(lambda: self.cell("tokyo", "State"), "draining")
         address = self.cell("paris", "Address")
         for search, names in [(" MÜNCHEN ", ["München"]), ("EU-", ["München", "paris"]), ("central", ["München"]), (address, ["paris"]),
-                              ("Drain", ["tokyo"]), ("serving", ["München", "paris"]), ("API.", ["paris"]), ("nothing", [])]:
+                              ("Drain", ["tokyo"]), ("drained", ["tokyo"]), ("Not serving", ["tokyo"]),
+                              ("serving", ["München", "paris"]), ("API.", ["paris"]), ("nothing", [])]:
             browser.type_into("#find", search)
             self.await_rows(names)
             browser.await_text("#common", f"{len(names)} of 3 match")
 
     def test_the_legend_has_the_colour_of_each_zones_arc(self):
-        zones = ["", "a", "b", "c", "d"]
+        zones = ["", *"abcdefgh"]
         for zone in zones:
             self.start("in-" + zone, *(["--zone", zone] if zone else []))
         browser.open(self.url)
@@ -314,7 +456,9 @@ class Finding(PageCase):
         def colours(selector, style):
             return browser.evaluate(f"[...document.querySelectorAll('{selector}')].map(each => getComputedStyle(each).{style})")
         legend = colours(".swatch", "backgroundColor")
-        self.assertEqual(len(set(legend)), len(zones))
+        points = [(lightness, chroma * math.cos(math.radians(hue)), chroma * math.sin(math.radians(hue)))
+                  for lightness, chroma, hue in (map(float, re.findall(r"[\d.]+", each)) for each in legend)]
+        self.assertGreater(min(itertools.starmap(math.dist, itertools.combinations(points, 2))), 0.1, legend)  # In Oklab.
         self.await_equal(lambda: colours("#ring .zone", "color"), legend)
 
 

@@ -12,8 +12,8 @@
 #include "control/health_query.hpp"
 #include "control/health_response.hpp"
 #include "control/json.hpp"
-#include "support.hpp"
 #include "internal/host.hpp"
+#include "support.hpp"
 #include "support/inspection/held.hpp"
 #include "support/members/log_recorder.hpp"
 #include "support/members/members.hpp"
@@ -336,10 +336,10 @@ TEST_CASE(
     auto options = network.attach(never_failing_options(std::to_string(i)));
     options.placement.segment_bits = 12;
     cluster& added = all.emplace_back(options).member;
-    counters.emplace_back(added, counter).on_query("lifering.view",
-                                                 [&](const lifering::incoming_query& incoming) {
-                                                   query_count += incoming.payload == "routine";
-                                                 });
+    counters.emplace_back(added, counter)
+        .on_query("lifering.view", [&](const lifering::incoming_query& incoming) {
+          query_count += incoming.payload == "routine";
+        });
     added.serve();
   }
   for (watched& each : all)
@@ -890,7 +890,7 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
       eventually([&] { return monitor(all.a).connectivity() == lifering::connectivity::joined; }));
   const std::string cluster_id = monitor(all.a).settings().cluster;
   const std::string health_fields =
-      R"("well":true,"problems":[],"headline":"All 3 members agree.","suspect":null,)";
+      R"("well":true,"problems":[],"warnings":[],"headline":"All 3 members agree.","suspect":null,)";
   const std::string self =
       R"("cluster":")" + cluster_id + R"(","self":"a","connectivity":"joined",)";
   CHECK(
@@ -898,7 +898,7 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
       '{' + health_fields + self +
           R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"absent":[],"flap_damped":[],)"
           R"("unresponsive":[],"differing":[],"rebalancing":[],"degraded":[],"exhausted":[],"blocked":[],)"
-          R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"lost":[],"below_quorum":[],"indispensable":[],"members":3})");
+          R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"lost":[],"below_quorum":[],"moving":[],"lacking_room":[],"indispensable":[],"members":3})");
   CHECK(whole("/overview") ==
         '{' + self + R"("running":true,"members":3,)" + health_fields +
             R"("ring":"","fingerprint":true,"rings":["db"],"matches":0,"others":[]})");
@@ -994,8 +994,9 @@ TEST_CASE("POST /leave fails with status 409 if keys were lost") {
   lifering::component jobs;
   trio all;
   const lifering::host host(all.a, jobs, "jobs");
-  host.report({{.settled_in = member_phase::draining,
-              .handoff_result = lifering::failure(lifering::errc::keys_lost, "2 keys are lost")}});
+  host.report(
+      {{.settled_in = member_phase::draining,
+        .handoff_result = lifering::failure(lifering::errc::keys_lost, "2 keys are lost")}});
   const auto got = all.of_a({"POST", "/leave"});
   CHECK(got.status == 409);
   CHECK_THAT(got.body, ContainsSubstring("2 keys are lost"));

@@ -11,7 +11,7 @@ if(NOT LIFERING_HTTP OR NOT LIFERING_CONTROL OR NOT lifering_httplib_FOUND)
   return()
 endif()
 
-lifering_test(http SOURCES router_test.cpp LINKS lifering::http PkgConfig::lifering_httplib LABELS long WAITS)
+lifering_test(http SOURCES handler_test.cpp router_test.cpp LINKS lifering::http PkgConfig::lifering_httplib LABELS long WAITS)
 
 lifering_program(http_member SOURCES member.cpp LINKS lifering::http lifering::control lifering::microhttpd PkgConfig::lifering_httplib)
 foreach(subject protocol encryption retries capacity health moves operations ports transfers)

@@ -232,14 +232,14 @@ class Streams(Cluster):
             self.released.wait()
             request.send("3|bye|0||")
 
-    def test_a_stream_is_cut_off_when_its_key_moves_but_the_response_to_a_write_completes(self):
+    def test_a_stream_is_cut_off_when_its_key_moves_whatever_its_method(self):
         first, second = self.start()
         self.script = self.stream
-        kinds = ("GET /", UPGRADE), ("GET /unmarked", ""), ("GET /marked", "")
+        kinds = ("GET /", UPGRADE), ("GET /unmarked", ""), ("GET /marked", ""), ("POST /", "")
         moved = [self.begin(*kind, at=member.address) for kind in kinds for member in self.members]
         moved += [self.begin(line, key="", at=second.address) for line in ("GET /", "GET /marked")]
-        kept, write = self.begin("GET /", UPGRADE, key=first.key, at=second.address), self.begin("POST /")
-        for client in *moved, kept, write:
+        kept = self.begin("GET /", UPGRADE, key=first.key, at=second.address)
+        for client in *moved, kept:
             client.read_until("hello")
         second.query("/drain", "POST")
         for client in moved:
@@ -247,7 +247,6 @@ class Streams(Cluster):
         kept.sendall(b"ping")
         kept.read_until("ping")
         self.released.set()
-        write.read_until("bye|0||")
         second.process.terminate()
         self.assertEqual((kept.rest(), second.process.wait(PATIENCE)), ("", 0))
 

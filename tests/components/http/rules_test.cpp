@@ -24,8 +24,9 @@ TEST_CASE("a hop is plaintext only if its recipient accepts that and either side
 }
 
 TEST_CASE("a router accepts plaintext until 5 s after its last reason, and then drops its secret") {
-  const auto reason = GENERATE(hop_rule::situation{.encrypts = false},
-                               hop_rule::situation{.encrypts = true, .has_plaintext_only_peer = true});
+  const auto reason =
+      GENERATE(hop_rule::situation{.encrypts = false},
+               hop_rule::situation{.encrypts = true, .has_plaintext_only_peer = true});
   hop_rule rule("id");
   base::time_point now{};
   int secrets = 0;

@@ -8,6 +8,7 @@
 #include <lifering/ownership/testing.hpp>
 #include <thread>
 
+#include "internal/host.hpp"
 #include "internal/member_diagnostics.hpp"
 #include "ownership/test_member.hpp"
 #include "support/assertions/attempts.hpp"
@@ -246,8 +247,9 @@ TEST_CASE(
   test_member b(here, "b", {}, settings);
   here.store_of_next = connection_of_a;
   test_member a(here, "a", {}, settings);
-  lifering::messenger(b.member).on_query("lifering.leases.ownership",
-                                         [&](auto&) { ++notifications; });
+  lifering::component observer;
+  lifering::host observed(b.member, observer);
+  observed.on_query("lifering.leases.ownership", [&](auto&) { ++notifications; });
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, long_timeout));
   const auto moves = [&](test_member& from, test_member& to) {
     return eventually_holds(to, "key") && eventually([&] {
@@ -324,9 +326,10 @@ TEST_CASE(
            b.report().waiting_for == lifering::member_names{"a"};
   }));
   CHECK(eventually([&] {
-    return std::ranges::any_of(lifering::member_diagnostics(b.member).component_metrics(), [](auto& each) {
-      return each.name == "ownership_waiting_for" && each.label("member") == "a";
-    });
+    return std::ranges::any_of(
+        lifering::member_diagnostics(b.member).component_metrics(), [](auto& each) {
+          return each.name == "ownership_waiting_for" && each.label("member") == "a";
+        });
   }));
   fails = false;
 }

@@ -1,7 +1,7 @@
 // The record formats in the store and in gossip. Members of different versions read each other's
 // records, so the golden records must stay readable.
-#include "internal/segments.hpp"
 #include "ownership/records.hpp"
+#include "internal/segments.hpp"
 
 #include <numeric>
 

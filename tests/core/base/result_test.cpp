@@ -1,5 +1,6 @@
 // result<T>: checked access to the value, and the conversions that must not compile.
 #include <any>
+#include <expected>
 #include <lifering/error.hpp>
 #include <memory>
 #include <optional>
@@ -26,6 +27,38 @@ static_assert(!std::is_convertible_v<result<bool>, bool>);
 static_assert(!std::is_convertible_v<result<int>&, result<>&>);
 static_assert(!std::is_copy_constructible_v<result<std::unique_ptr<int>>>);
 static_assert(std::is_nothrow_move_constructible_v<result<std::string>>);
+
+TEST_CASE("a chain passes on a value, or the first failure with its message", "[base]") {
+  const auto half = [](int number) -> result<int> {
+    if (number % 2 != 0) return failure(errc::invalid_option, std::to_string(number) + " is odd");
+    return number / 2;
+  };
+  const auto boxed = [](int number) { return std::make_unique<int>(number); };
+  CHECK(*half(12).and_then(half).transform(boxed).value() == 3);
+  const result<> failed =
+      half(6).and_then(half).transform(boxed).transform([](std::unique_ptr<int>) {});
+  CHECK(failed.error() == errc::invalid_option);
+  CHECK(failed.transform([] { return 1; }).and_then(half).message() == "3 is odd");
+  CHECK_THROWS_AS(half(1).value(), std::system_error);
+  CHECK(half(4).or_else([](std::error_code) { return 0; }).value() == 2);
+  CHECK(half(5)
+            .or_else([](const failure& why) { return static_cast<int>(why.message().size()); })
+            .value() == 8);
+}
+
+TEST_CASE("a result converts to std::expected, and std::unexpected converts to a result",
+          "[base]") {
+  const result<int> failed = std::unexpected(failure(errc::busy, "try later"));
+  const std::expected<int, std::error_code> code = failed;
+  const std::expected<int, failure> with_message = failed;
+  const std::expected<void, std::error_code> nothing = result<>(std::unexpected(code.error()));
+  const std::expected<std::unique_ptr<int>, std::error_code> moved =
+      result<std::unique_ptr<int>>(std::make_unique<int>(7));
+  CHECK(code.error() == errc::busy);
+  CHECK(with_message.error().message() == "try later");
+  CHECK(nothing.error() == errc::busy);
+  CHECK(**moved == 7);
+}
 
 TEST_CASE("a successful result has a value and no error", "[base]") {
   result<std::string> got = "anvil";

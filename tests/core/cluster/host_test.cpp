@@ -77,8 +77,7 @@ TEST_CASE("a component that hangs while reporting metrics blocks its own stop(),
   CHECK(member_diagnostics(member).component_metrics().empty());
 }
 
-TEST_CASE("pins, claims and dedicated members are exported as metrics, sorted by name",
-          "[host]") {
+TEST_CASE("pins, claims and dedicated members are exported as metrics, sorted by name", "[host]") {
   auto options = member_options("a");
   options.pins = {"big"};
   cluster member(options);
@@ -118,13 +117,13 @@ TEST_CASE(
   CHECK(stat(both.second, "streams_opened") > streams_before);
 }
 
-TEST_CASE("a leave reports the errors of all components, with the code of the first",
-          "[host]") {
+TEST_CASE("a leave reports the errors of all components, with the code of the first", "[host]") {
   lifering::component failed, slow;
   cluster member(member_options("a"));
   const host of_failed(start_serving(member), failed, "failed"), of_slow(member, slow, "slow");
-  of_failed.report({{.settled_in = lifering::member_phase::draining,
-                .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
+  of_failed.report(
+      {{.settled_in = lifering::member_phase::draining,
+        .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
   of_slow.report(lifering::component_report{});
   const auto left = member.leave(20ms);
   CHECK(left.error() == lifering::errc::keys_lost);
@@ -136,8 +135,9 @@ TEST_CASE("a leave returns the error of a component's handoff", "[host]") {
   lifering::component failed;
   pair_of_members both(never_failing_options("b"));
   const host of_failed(both.second, failed, "failed");
-  of_failed.report({{.settled_in = lifering::member_phase::draining,
-                .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
+  of_failed.report(
+      {{.settled_in = lifering::member_phase::draining,
+        .handoff_result = lifering::failure(lifering::errc::keys_lost, "keys were lost")}});
   CHECK(both.second.leave(patience).message() == "keys were lost");
 }
 
@@ -171,7 +171,8 @@ TEST_CASE("a component learns of each change under no lock, although a listener 
   cluster a(network.attach(never_failing_options("a")));
   cluster b(network.attach(never_failing_options("b")));
   std::promise<void> release;
-  a.on_event([released = release.get_future().share()](const lifering::event&) { released.wait(); });
+  a.on_event(
+      [released = release.get_future().share()](const lifering::event&) { released.wait(); });
   view_recorder seen(a);
   a.start().or_throw();
   CHECK(seen.has_seen([](const auto& view) { return view.is_running && view.may_bootstrap; }));

@@ -110,7 +110,8 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     CHECK(pins[0].segment == a.ring().segment("big"));
     CHECK(to_string(pins[0]) == "\"big\" is pinned to \"" + target + '"');
   }
-  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_pin", &metric::name) == 1);
+  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_pin",
+                           &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error() == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error() == errc::unknown_member);
   CHECK(routing(b).pin("", "a").error() == lifering::errc::empty_key);
@@ -395,7 +396,8 @@ TEST_CASE(
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
   REQUIRE(claim_segments(b, {9, 3, 9}));
-  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_claim", &metric::name) == 2);
+  CHECK(std::ranges::count(member_diagnostics(b).component_metrics(), "routing_claim",
+                           &metric::name) == 2);
   CHECK(lifering_test::held(b.ring()).claim_of(3) != nullptr);
   CHECK_THROWS(claim_segments(b, {1024}));
   result<> pinned;

@@ -20,10 +20,10 @@ lifering_add_test(handoff_machine.rules
 add_dependencies(release_tests lifering)
 
 if(TARGET rate_limiter AND TARGET lifering-cli)
-  foreach(case IN ITEMS rolling_restart crash pause blocked_tcp lossy_drain changed_window)
+  foreach(case IN ITEMS rolling_restart crash pause blocked_tcp lossy_drain changed_window status sessions)
     lifering_add_test(rate_limiter.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/rate_limiter_test.py $<TARGET_FILE:rate_limiter> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
-  add_dependencies(all_tests rate_limiter lifering-cli lifering-agent)
+  add_dependencies(all_tests rate_limiter sessions lifering-cli lifering-agent)
 endif()

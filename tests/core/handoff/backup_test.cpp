@@ -19,7 +19,8 @@ TEST_CASE("what blocking locks have changed survives a crash, and then another")
     options.transport = nullptr;
     options.bind = "127.0.0.1:0";
     options.seeds.clear();
-    if (!all.nodes.empty()) options.seeds = {lifering::monitor(all.nodes.front().cluster).local_address().to_string()};
+    if (!all.nodes.empty())
+      options.seeds = {lifering::monitor(all.nodes.front().cluster).local_address().to_string()};
   };
   const handoff_map_options settings{.name = "texts", .backup_wait = patience};
   std::vector group{&all.add("a", settings), &all.add("b", settings), &all.add("c", settings)};
@@ -70,7 +71,8 @@ TEST_CASE("only a change waits for the backup, and commit() reports the outcome"
   CHECK(write("other").commit(10ms).error() == errc::timed_out);
   CHECK(lock().commit(10ms).error() == errc::timed_out);
   std::promise<std::error_code> outcome;
-  lock().commit(patience, [&](const lifering::result<>& ended) { outcome.set_value(ended.error()); });
+  lock().commit(patience,
+                [&](const lifering::result<>& ended) { outcome.set_value(ended.error()); });
   a.map.reset();
   CHECK(outcome.get_future().get() == errc::stopped);
 }
@@ -127,7 +129,9 @@ TEST_CASE("an isolated member rejects locks, and afterwards has the others' chan
 TEST_CASE("merge combines the objects that both sides of a partition have created") {
   members all;
   all.tolerated_outage = 1500ms;
-  all.functions.merge = [](std::string_view, std::string& kept, const std::string& other) { kept += other; };
+  all.functions.merge = [](std::string_view, std::string& kept, const std::string& other) {
+    kept += other;
+  };
   const handoff_map_options settings{.name = "texts", .backups = GENERATE(0U, 1U)};
   const std::vector group{&all.add("a", settings), &all.add("b", settings)};
   all.await_ring({group[0], group[1]});

@@ -46,9 +46,11 @@ class history {
       if (held.found == 0 && (found == 0 || descends(each, line.committed))) found = each;
     }
     if (is_split) return found;
-    ensure(allows_lost_commits || descends(found, line.committed), "a committed change is undone");
-    ensure(!line.is_guarded || shows(held, line.latest), "a change that only one side has made is lost");
-    ensure(held.found == 0 || !line.erased_births.contains(versions_[held.found].birth), "an erased object has returned");
+    ensure(allows_lost_commits || follows_commit(line, found), "a committed change is undone");
+    ensure(!line.is_guarded || shows(held, line.latest),
+           "a change that only one side has made is lost");
+    ensure(held.found == 0 || !line.erased_births.contains(versions_[held.found].birth),
+           "an erased object has returned");
     return found;
   }
 
@@ -56,8 +58,12 @@ class history {
   bool may_write(const lock& held, bool erases) const {
     const lineage& line = keys_.at(held.key);
     if (!line.is_guarded) return true;
-    const bool has_others_change = line.latest >= first_of_split_ && versions_[line.latest].side != held.side;
-    if (held.found == 0 && (line.was_erased_blindly || (has_others_change && (!erases || versions_[line.latest].side != 0))))
+    const bool has_others_change =
+        line.latest >= first_of_split_ && versions_[line.latest].side != held.side;
+    if (held.found == 0 && !erases && line.writers.size() > line.writers.count(held.side))
+      return false;
+    if (held.found == 0 && (line.was_erased_blindly ||
+                            (has_others_change && (!erases || versions_[line.latest].side != 0))))
       return false;
     return shows(held, line.latest) || (erases && held.found == 0 && allows_blind_erasures);
   }
@@ -70,27 +76,34 @@ class history {
     std::erase_if(line.leaves, [&](std::size_t each) { return shows(held, each); });
     const std::size_t made = line.latest = versions_.size();
     line.leaves.insert(made);
+    line.writers.insert(held.side);
     if (erases) line.erasures.push_back(made);
-    versions_.push_back({parent, held.found != 0 ? versions_[held.found].birth : made, held.at, held.side, erases});
+    versions_.push_back(
+        {parent, held.found != 0 ? versions_[held.found].birth : made, held.at, held.side, erases});
     return made;
   }
 
   /// Throws unless the version and the earlier committed ones are in one line.
   void commit(std::size_t key, std::size_t confirmed) {
     lineage& line = keys_[key];
-    if (versions_[confirmed].erases && guards_erasures) line.erased_births.insert(versions_[confirmed].birth);
+    if (versions_[confirmed].erases && guards_erasures)
+      line.erased_births.insert(versions_[confirmed].birth);
     if (descends(line.committed, confirmed)) return;
-    ensure(allows_lost_commits || descends(confirmed, line.committed), "two commits contradict each other");
+    ensure(allows_lost_commits || follows_commit(line, confirmed),
+           "two commits contradict each other");
     line.committed = confirmed;
   }
   bool guards_erasures = true;
 
-  bool has_common_past(std::size_t one, std::size_t other) const { return versions_[one].birth == versions_[other].birth; }
+  bool has_common_past(std::size_t one, std::size_t other) const {
+    return versions_[one].birth == versions_[other].birth;
+  }
 
   /// From now on, no change of this key may be lost. Its last lock must have written it.
   void guard(std::size_t key, bool is_guarded) {
     keys_[key].is_guarded = is_guarded;
     keys_[key].was_erased_blindly = false;
+    keys_[key].writers.clear();
     first_of_split_ = versions_.size();
   }
 
@@ -107,13 +120,16 @@ class history {
     std::set<std::size_t> leaves;
     std::vector<std::size_t> erasures;
     std::set<std::size_t> erased_births;  ///< Those of the objects whose erasure is committed.
+    std::set<int> writers;                ///< The sides that have changed it since guard().
     std::size_t latest = 0;
     std::size_t committed = 0;
     bool is_guarded = false;
     bool was_erased_blindly = false;
   };
 
-  bool shows(const lock& held, std::size_t made) const { return held.found == 0 ? versions_[made].erases : held.found == made; }
+  bool shows(const lock& held, std::size_t made) const {
+    return held.found == 0 ? versions_[made].erases : held.found == made;
+  }
 
   /// One absence is as good as another.
   bool descends(std::size_t child, std::size_t ancestor) const {
@@ -122,6 +138,13 @@ class history {
     while (child > ancestor)
       child = versions_[child].parent;
     return child == ancestor;
+  }
+
+  /// After an erasure, the next object may be one that another side has created.
+  bool follows_commit(const lineage& line, std::size_t made) const {
+    const auto ends_committed = [&](std::size_t each) { return descends(each, line.committed); };
+    return descends(made, line.committed) ||
+           (versions_[made].birth > versions_[line.committed].birth && std::ranges::any_of(line.erasures, ends_committed));
   }
 
   std::vector<version> versions_{version{}};

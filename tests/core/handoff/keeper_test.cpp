@@ -44,7 +44,9 @@ TEST_CASE("an unresponsive keeper is replaced before gossip has removed it") {
   CHECK(all[2].machine.status().kept_objects == 1);
 }
 
-TEST_CASE("the backup is in another zone, and a zone that seems to be the last of three confirms nothing") {
+TEST_CASE(
+    "the backup is in another zone, and a zone that seems to be the last of three confirms "
+    "nothing") {
   rig all(4, {0}, {.zones = {"a", "a", "b", "c"}});
   all.write(0, 0, "state");
   all.run_for(100ms);
@@ -69,7 +71,9 @@ TEST_CASE("a holder that its keeper has declared failed gets nothing confirmed")
 
 TEST_CASE("a member that alone takes the holder for failed gets nothing confirmed") {
   rig all(4, {0});
-  all.is_lost = [](std::size_t from, std::size_t to) { return (from == 2 && to < 2) || (to == 2 && from < 2); };
+  all.is_lost = [](std::size_t from, std::size_t to) {
+    return (from == 2 && to < 2) || (to == 2 && from < 2);
+  };
   all[0].is_gone = all[1].is_gone = true;
   all.show(2, {2});
   all.run_for(detail::max_silence + 1s);

@@ -27,7 +27,8 @@ struct mixed_rig : rig {
     }
     pb::Receipt receipt;
     receipt.set_ticket(1);
-    if (pb::Chunk chunk; sent.call.kind == topic::chunk && chunk.ParseFromString(sent.call.payload)) {
+    if (pb::Chunk chunk;
+        sent.call.kind == topic::chunk && chunk.ParseFromString(sent.call.payload)) {
       received.ParseFromString(chunk.data());
       receipt.set_verdict(verdict);
     }
@@ -39,7 +40,8 @@ struct mixed_rig : rig {
     pb::Offer offer;
     offer.set_epoch(1);
     pb::Receipt receipt;
-    receipt.ParseFromString(members[0].machine.respond(topic::offer, "1", offer.SerializeAsString()).value());
+    receipt.ParseFromString(
+        members[0].machine.respond(topic::offer, "1", offer.SerializeAsString()).value());
     pb::Transfer transfer;
     pb::Transfer::Segment& out = *transfer.add_segments();
     out.set_number(segment);
@@ -51,7 +53,8 @@ struct mixed_rig : rig {
     chunk.set_transfer(number);
     chunk.set_data(transfer.SerializeAsString());
     chunk.set_size(chunk.data().size());
-    receipt.ParseFromString(members[0].machine.respond(topic::chunk, "1", chunk.SerializeAsString()).value());
+    receipt.ParseFromString(
+        members[0].machine.respond(topic::chunk, "1", chunk.SerializeAsString()).value());
     return receipt.verdict();
   }
 

@@ -39,7 +39,9 @@ TEST_CASE("a lock that is held for minutes delays only its own segment, even aft
   CHECK(all[1].store.find(0) == "changed");
 }
 
-TEST_CASE("a move that takes minutes loses nothing, and delays neither a crash's segments nor the end of a pause") {
+TEST_CASE(
+    "a move that takes minutes loses nothing, and delays neither a crash's segments nor the end of "
+    "a pause") {
   owners ring(202, 0);
   ring[200] = 2;
   ring[201] = 1;
@@ -249,7 +251,8 @@ TEST_CASE("a malformed query or frame changes nothing") {
   detail::pb::Batch beyond_the_ring;
   beyond_the_ring.add_items()->set_detached(1);
   beyond_the_ring.set_sent_at(INT64_MIN);
-  const std::string frame = GENERATE_COPY(beyond_the_ring.SerializeAsString(), std::string("\xff\xff"));
+  const std::string frame =
+      GENERATE_COPY(beyond_the_ring.SerializeAsString(), std::string("\xff\xff"));
   for (rig::socket& each : all.sockets)
     each.sent.emplace_back(frame);
   all.run_for(1s);

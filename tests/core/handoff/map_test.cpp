@@ -83,7 +83,8 @@ TEST_CASE("a full map rejects new keys, but accepts the objects of other members
     b.map->lock(key_of(i))->erase();
   b.map->lock("new")->emplace();
   CHECK(b.map->lock("another").error() == errc::map_full);
-  CHECK(eventually([&] { return lifering::member_diagnostics(b.cluster).condition().has_warning; }));
+  CHECK(
+      eventually([&] { return lifering::member_diagnostics(b.cluster).condition().has_warning; }));
 }
 
 TEST_CASE("a member reports that it would be full if its peer stopped") {
@@ -226,7 +227,8 @@ TEST_CASE("a drain or a leave says how many objects had nowhere to go") {
   }
 }
 
-TEST_CASE("without backups, a crash loses only that member's objects, and only their keys report it") {
+TEST_CASE(
+    "without backups, a crash loses only that member's objects, and only their keys report it") {
   members all;
   node& a = all.add("a", {.name = "texts", .backups = 0});
   node& b = all.add("b", {.name = "texts", .backups = 0});

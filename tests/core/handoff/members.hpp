@@ -39,7 +39,8 @@ inline std::string key_of(int number) {
 }
 
 struct node {
-  node(lifering::options options, const handoff_map_options& settings, const lifering::handoff_functions<std::string>& functions)
+  node(lifering::options options, const handoff_map_options& settings,
+       const lifering::handoff_functions<std::string>& functions)
       : cluster(std::move(options)) {
     if (!settings.name.empty()) map.emplace(cluster, settings, functions);
     cluster.start().or_throw();
@@ -116,7 +117,9 @@ struct members {
         total += each->metric(name);
       return total;
     };
-    REQUIRE(eventually([&] { return sum("handoff_segments_unprotected") == 0 && sum("handoff_backups") == objects; }));
+    REQUIRE(eventually([&] {
+      return sum("handoff_segments_unprotected") == 0 && sum("handoff_backups") == objects;
+    }));
   }
 
   std::chrono::milliseconds tolerated_outage = 1min;  ///< A busy machine must not cause a failure.

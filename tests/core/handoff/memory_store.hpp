@@ -20,10 +20,15 @@ inline void ensure(bool holds, const char* broken) {
 
 class memory_store final : public detail::segment_store {
  public:
-  memory_store(std::size_t segments, bool has_backups) : segment_store(segments), has_backups_(has_backups) {}
+  memory_store(std::size_t segments, bool has_backups)
+      : segment_store(segments), has_backups_(has_backups) {}
 
-  std::uint32_t segment_of(std::size_t key) const { return static_cast<std::uint32_t>(key % gates.size()); }
-  bool is_locked(std::size_t key) const { return entries_.contains(key) && entries_.at(key).is_locked; }
+  std::uint32_t segment_of(std::size_t key) const {
+    return static_cast<std::uint32_t>(key % gates.size());
+  }
+  bool is_locked(std::size_t key) const {
+    return entries_.contains(key) && entries_.at(key).is_locked;
+  }
 
   std::optional<std::string> find(std::size_t key) const {
     const auto found = entries_.find(key);
@@ -115,7 +120,9 @@ class memory_store final : public detail::segment_store {
   };
 
   detail::change describe(std::size_t key, entry& held, bool saves) const {
-    detail::change made{.segment = segment_of(key), .key = std::to_string(key), .erases = std::exchange(held.was_erased, false)};
+    detail::change made{.segment = segment_of(key),
+                        .key = std::to_string(key),
+                        .erases = std::exchange(held.was_erased, false)};
     if (!held.object || !saves) return made;
     if (key == unsavable) {
       made.error = "save has failed";

@@ -58,7 +58,8 @@ TEST_CASE_METHOD(partition, "a change that only one side has made remains, and i
   CHECK_FALSE(merged.has_conflict);
 }
 
-TEST_CASE_METHOD(partition, "of two changes, a confirmed one remains, and then that of the larger side") {
+TEST_CASE_METHOD(partition,
+                 "of two changes, a confirmed one remains, and then that of the larger side") {
   larger.write("key", "larger", 20);
   smaller.write("key", "smaller", 30);
   smaller.confirm();
@@ -69,7 +70,8 @@ TEST_CASE_METHOD(partition, "of two changes, a confirmed one remains, and then t
   CHECK((merged.has_conflict && merged.dropped == 1 && !merged.has_overridden_ours));
 }
 
-TEST_CASE_METHOD(partition, "an object that a side without a copy has created is merged with the old one") {
+TEST_CASE_METHOD(partition,
+                 "an object that a side without a copy has created is merged with the old one") {
   larger = {empty, 2, 3};
   larger.write("key", "new", 20);
   larger.confirm();
@@ -95,7 +97,8 @@ TEST_CASE_METHOD(partition, "a confirmed erasure is final") {
   CHECK(merged.has_conflict);
 }
 
-TEST_CASE_METHOD(partition, "a confirmed erasure beats an unconfirmed object, whatever the clocks say") {
+TEST_CASE_METHOD(partition,
+                 "a confirmed erasure beats an unconfirmed object, whatever the clocks say") {
   larger.write("key", std::nullopt, 20);
   larger.confirm();
   smaller.write("key", std::nullopt, 30);
@@ -105,7 +108,8 @@ TEST_CASE_METHOD(partition, "a confirmed erasure beats an unconfirmed object, wh
   CHECK(heal() == "again");
 }
 
-TEST_CASE_METHOD(partition, "an unconfirmed erasure yields to a confirmed change, which is a loss") {
+TEST_CASE_METHOD(partition,
+                 "an unconfirmed erasure yields to a confirmed change, which is a loss") {
   smaller.write("key", std::nullopt, 30);
   larger.write("key", "new", 20);
   larger.confirm();

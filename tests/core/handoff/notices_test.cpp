@@ -9,7 +9,8 @@ namespace {
 
 using lifering::handoff_departure;
 
-/// Records a letter for each notice: A for `arrived`, and a small one for each reason of `departed`.
+/// Records a letter for each notice: A for `arrived`, and a small one for each reason of
+/// `departed`.
 class notice_log {
  public:
   lifering::handoff_functions<std::string> functions() {
@@ -95,7 +96,11 @@ TEST_CASE("for_each() visits each object, and doesn't keep it from expiring") {
   members::fill({&a}, 20, "value");
   const auto visited = [&a] {
     std::size_t count = 0;
-    a.map->for_each([&](std::string_view, const std::string& object) { count += object == "value" ? 1U : 0U; }).or_throw();
+    a.map
+        ->for_each([&](std::string_view, const std::string& object) {
+          count += object == "value" ? 1U : 0U;
+        })
+        .or_throw();
     return count;
   };
   CHECK(eventually([&] { return visited() == (expires ? 0 : 20); }));

@@ -116,7 +116,8 @@ void many_crashes(simulator& world) {
     if (!world.members[slot]) return;
     if (!world.random.chance(1, 4)) return world.crash(slot);
     memory_store& store = world.members[slot]->store;
-    (world.random.chance(1, 2) ? store.unsavable : store.unrestorable) = world.random.below(simulator::keys);
+    (world.random.chance(1, 2) ? store.unsavable : store.unrestorable) =
+        world.random.below(simulator::keys);
   });
   world.settle(20s);
   world.request_everything();
@@ -151,7 +152,8 @@ void keep_requesting(simulator& world, instant end) {
   }
 }
 
-/// A member or a zone is paused, cut off or wrongly reported as failed, and the others take its keys.
+/// A member or a zone is paused, cut off or wrongly reported as failed, and the others take its
+/// keys.
 void one_member_returns(simulator& world) {
   enum class fault : std::uint8_t { pause, cut, deaf, mute, accused };
   const bool hits_zone = world.random.chance(1, 4);
@@ -165,7 +167,9 @@ void one_member_returns(simulator& world) {
   }
   begin_split(world);
   const std::size_t victim = world.random.below(size);
-  const auto is_hit = [&](std::size_t slot) { return hits_zone ? slot % 3 == victim % 3 : slot == victim; };
+  const auto is_hit = [&](std::size_t slot) {
+    return hits_zone ? slot % 3 == victim % 3 : slot == victim;
+  };
   const auto kind = static_cast<fault>(world.random.below(hits_zone || size == 2 ? 4 : 5));
   const instant end = world.now + (kind == fault::accused ? 0ms : 1s + world.up_to(7s));
   for (std::size_t slot = 0; slot < size; ++slot) {
@@ -174,13 +178,16 @@ void one_member_returns(simulator& world) {
     if (kind == fault::pause) world.members[slot]->paused_until = end;
     if (kind == fault::accused) world.report_failed(slot);
     for (std::size_t peer = 0; peer < size; ++peer) {
-      if (!is_hit(peer) && (kind == fault::cut || kind == fault::deaf)) world.cut_until[peer][slot] = end;
-      if (!is_hit(peer) && (kind == fault::cut || kind == fault::mute)) world.cut_until[slot][peer] = end;
+      if (!is_hit(peer) && (kind == fault::cut || kind == fault::deaf))
+        world.cut_until[peer][slot] = end;
+      if (!is_hit(peer) && (kind == fault::cut || kind == fault::mute))
+        world.cut_until[slot][peer] = end;
     }
   }
   keep_requesting(world, end);
   // It may never hear of its failure then.
-  if (kind != fault::accused && world.random.chance(1, 3)) world.update(victim, member_phase::serving, 0);
+  if (kind != fault::accused && world.random.chance(1, 3))
+    world.update(victim, member_phase::serving, 0);
   finish_heal(world);
 }
 
@@ -212,7 +219,8 @@ void partitions(simulator& world) {
     std::iota(order.begin(), order.end(), 0);
     world.random.shuffle(std::span(order));
     for (std::size_t i = 0; i < size; ++i)
-      world.members[order[i]]->side = 1 + static_cast<int>(i < 2 * side_count ? i / 2 : world.random.below(side_count));
+      world.members[order[i]]->side =
+          1 + static_cast<int>(i < 2 * side_count ? i / 2 : world.random.below(side_count));
     const instant end = world.now + 7s + world.up_to(2s);
     const milliseconds spread = world.up_to(1500ms);
     for (std::size_t one = 0; one < size; ++one) {
@@ -240,7 +248,9 @@ void blocked_link(simulator& world) {
   change_weight(world, 0);
   world.run_for(35s);
   for (std::uint32_t segment = 0; segment < simulator::segments; ++segment) {
-    ensure(std::ranges::any_of(world.members, [=](const auto& each) { return each && each->store.gates[segment].is_open; }),
+    ensure(std::ranges::any_of(
+               world.members,
+               [=](const auto& each) { return each && each->store.gates[segment].is_open; }),
            "a segment waits forever for a member that it can't reach");
   }
   world.request_everything();
@@ -278,8 +288,9 @@ void everything(simulator& world) {
 }
 
 void sweep(std::uint64_t first, std::uint64_t runs) {
-  constexpr std::array kinds{graceful_changes,   graceful_changes,   one_crash,    one_crash,  many_crashes,
-                             one_member_returns, one_member_returns, zone_crashes, partitions, everything};
+  constexpr std::array kinds{graceful_changes, graceful_changes,   one_crash,          one_crash,
+                             many_crashes,     one_member_returns, one_member_returns, zone_crashes,
+                             partitions,       everything};
   if (is_sanitized) runs = 10 + runs / 100;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
   if (const char* given = std::getenv("LIFERING_SEED")) {
@@ -306,8 +317,12 @@ TEST_CASE("the guarantee of the handoff holds in 20,000 random runs", "[long]") 
 
 TEST_CASE("the checker rejects each kind of violation") {
   history writes;
-  const auto lock = [](std::size_t found, instant lost_at = 9s) { return history::lock{1, found, 2s, lost_at}; };
-  const auto write = [&](std::size_t found, bool erases = false) { return writes.write(lock(found), writes.read(lock(found)), erases); };
+  const auto lock = [](std::size_t found, instant lost_at = 9s) {
+    return history::lock{1, found, 2s, lost_at};
+  };
+  const auto write = [&](std::size_t found, bool erases = false) {
+    return writes.write(lock(found), writes.read(lock(found)), erases);
+  };
   const std::size_t first = write(0);
   const std::size_t second = write(first);
   CHECK_THROWS_WITH(writes.read(lock(first)), "a lock has found an outdated object");

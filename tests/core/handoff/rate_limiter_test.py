@@ -5,7 +5,9 @@
 import collections
 import contextlib
 import http.client
+import json
 import pathlib
+import re
 import subprocess
 import sys
 import threading
@@ -16,13 +18,15 @@ import namespaces
 from servers import PATIENCE, eventually, freeze, start
 
 LIMIT = 1_000_000
+TOKEN = "the-token-of-this-test"
 TENANTS = [f"tenant-{number}" for number in range(200)]
 
 
-def request(ip, port, method, path, tenant=""):
+def request(ip, port, method, path, tenant="", body=b""):
     with contextlib.closing(http.client.HTTPConnection(ip, port, timeout=PATIENCE)) as connection:
         try:
-            connection.request(method, path, b"" if method == "POST" else None, {"X-Tenant": tenant})
+            connection.request(method, path, None if method == "GET" else body,
+                               {"X-Tenant": tenant, "X-Session": tenant, "Authorization": "Bearer " + TOKEN})
             response = connection.getresponse()
             return response.status, response.read().decode()
         except OSError as error:
@@ -57,8 +61,8 @@ class Member:
         return LIMIT - int(text.split()[0]) if status == 200 else None
 
 
-def start_cluster(size):
-    members = [Member(number).start() for number in range(1, size + 1)]
+def start_cluster(size, **variables):
+    members = [Member(number).start(**variables) for number in range(1, size + 1)]
     for each in members:
         each.wait_until_ready()
         each.wait_for_ring(size)
@@ -154,6 +158,46 @@ def changed_window():
             eventually(lambda: request(member.host.ip, 8080, "POST", "/take", "acme")[0] == status)
         assert previous.process.wait(PATIENCE) == 0, previous.log.read_text()
         previous = member
+
+
+def status():
+    """A graceful restart raises no alarm, and after a crash without backups, the status says where state may have been lost."""
+    members = start_cluster(3, BACKUPS="0", LIFERING_CONTROL_TOKEN=TOKEN)
+    for tenant in TENANTS:
+        members[0].take(tenant)
+
+    def summary(path="/status"):
+        return json.loads(request(members[0].host.ip, 7947, "GET", path)[1])["summary"]
+
+    def watch():
+        while not is_done.wait(0.05):
+            seen.update((summary(), summary("/overview?wait=0")))
+
+    eventually(lambda: summary("/overview").startswith("Healthy: all 3"), summary)
+    seen, is_done, watcher = set(), threading.Event(), threading.Thread(target=watch, daemon=True)
+    watcher.start()
+    for each in members[1:]:
+        each.process.terminate()
+        assert each.process.wait(PATIENCE) == 0, each.log.read_text()
+        each.start(BACKUPS="0").wait_until_ready()
+        eventually(lambda: summary("/overview").startswith("Healthy: all 3"), summary)
+    is_done.set()
+    watcher.join()
+    assert seen and not [text for text in seen if text.startswith(("Unhealthy", "Warning"))], seen
+    members[2].process.kill()
+    members[0].wait_for_ring(2)
+    members[2].start(BACKUPS="0")
+    eventually(lambda: re.match(r'Warning .*: state may have been lost on "m1" \(\d+ s ago\) and "m2"', summary()), summary)
+
+
+def sessions():
+    """The guide's session service loses no acknowledged write in a crash."""
+    members = start_cluster(3, program=pathlib.Path(sys.argv[1]).with_name("sessions"), LIFERING_BIND="0.0.0.0:7946",
+                            LIFERING_SERVICE="0.0.0.0:8080", LIFERING_CONTROL="0.0.0.0:7947", LIFERING_CONTROL_TOKEN=TOKEN)
+    assert request(members[0].host.ip, 8080, "GET", "/", "nobody") == (404, "")
+    assert all(request(members[0].host.ip, 8080, "PUT", "/", each, each.encode()) == (200, each) for each in TENANTS)
+    members.pop().process.kill()
+    assert all(request(members[1].host.ip, 8080, "GET", "/", each) == (200, each) for each in TENANTS)
 
 
 def lossy_drain():

@@ -77,7 +77,9 @@ struct rig {
   member& operator[](std::size_t index) { return members[index]; }
 
   void show(std::size_t to, const owners& ring) {
-    const auto entry_for = [](const member& each) { return detail::view::member{1, each.incarnation, each.phase, false, each.zone}; };
+    const auto entry_for = [](const member& each) {
+      return detail::view::member{1, each.incarnation, each.phase, false, each.zone};
+    };
     detail::view seen{.self = entry_for(members[to]), .is_isolated = members[to].is_isolated};
     const auto names = std::make_shared<std::vector<std::string>>(members.size());
     for (std::size_t i = 0; i < members.size(); ++i) {
@@ -89,12 +91,17 @@ struct rig {
       seen.has_other_zone |= members[i].zone != seen.self.zone;
     }
     for (const std::size_t owner : ring)
-      seen.ring_checksum = lifering::crc32_append(static_cast<std::uint32_t>(seen.ring_checksum), std::to_string(owner) + ',');
-    seen.owner_of = [=](std::uint32_t segment) { return ring[segment] < names->size() ? std::string_view((*names)[ring[segment]]) : ""; };
+      seen.ring_checksum = lifering::crc32_append(static_cast<std::uint32_t>(seen.ring_checksum),
+                                                  std::to_string(owner) + ',');
+    seen.owner_of = [=](std::uint32_t segment) {
+      return ring[segment] < names->size() ? std::string_view((*names)[ring[segment]]) : "";
+    };
     seen.successors_of = [=](std::uint32_t segment, std::size_t count) {
       std::vector<std::string_view> list;
       for (std::size_t step = 0; step < names->size() && list.size() < count; ++step) {
-        if (const std::string& name = (*names)[(ring[segment] + step) % names->size()]; !name.empty()) list.emplace_back(name);
+        if (const std::string& name = (*names)[(ring[segment] + step) % names->size()];
+            !name.empty())
+          list.emplace_back(name);
       }
       return list;
     };
@@ -123,11 +130,14 @@ struct rig {
   }
 
   /// Waits for such a query, and removes it from `pending`. The others pass.
-  query intercept(std::size_t from, topic kind, const std::function<bool(const query&)>& is_wanted = [](auto&) { return true; }) {
+  query intercept(
+      std::size_t from, topic kind,
+      const std::function<bool(const query&)>& is_wanted = [](auto&) { return true; }) {
     for (int ticks = 0; ticks < 1000; ++ticks, tick()) {
       for (; !pending.empty(); pending.pop_front()) {
         query next = pending.front();
-        if (next.from == from && next.call.kind == kind && is_wanted(next)) return pending.pop_front(), next;
+        if (next.from == from && next.call.kind == kind && is_wanted(next))
+          return pending.pop_front(), next;
         complete(std::move(next));
       }
     }
@@ -138,7 +148,10 @@ struct rig {
     ++deliveries;
     const auto bytes = stand_in ? stand_in(sent, to) : std::nullopt;
     sent.result.responses[std::to_string(to)] =
-        bytes ? *bytes : members[to].machine.respond(sent.call.kind, std::to_string(sent.from), sent.call.payload).value();
+        bytes ? *bytes
+              : members[to]
+                    .machine.respond(sent.call.kind, std::to_string(sent.from), sent.call.payload)
+                    .value();
   }
 
   /// Delivers the query to its remaining recipients, and its result to its sender.
@@ -146,7 +159,9 @@ struct rig {
     for (const std::string& name : sent.call.to) {
       const std::size_t to = std::stoul(name);
       if (sent.result.responses.contains(name)) continue;
-      is_lost(sent.from, to) || (members[to].is_stopped && !stand_in) ? sent.result.unresponsive.push_back(name) : deliver(sent, to);
+      is_lost(sent.from, to) || (members[to].is_stopped && !stand_in)
+          ? sent.result.unresponsive.push_back(name)
+          : deliver(sent, to);
     }
     members[sent.from].machine.on_result(sent.call.id, sent.result);
   }
@@ -160,26 +175,35 @@ struct rig {
   }
 
   /// Returns where the outcome of its commit will be.
-  const std::optional<lifering::result<>>& write(std::size_t on, std::size_t key, std::optional<std::string> value) {
+  const std::optional<lifering::result<>>& write(std::size_t on, std::size_t key,
+                                                 std::optional<std::string> value) {
     memory_store& store = members[on].store;
     ensure(is_open(on, store.segment_of(key)), "the segment is closed");
     store.lock(key);
     store.write(key, std::move(value));
     auto& outcome = outcomes.emplace_back();
-    detail::commit waiting{.deadline = now + 5s, .done = [&outcome](lifering::result<> ended) { outcome = std::move(ended); }};
+    detail::commit waiting{.deadline = now + 5s, .done = [&outcome](lifering::result<> ended) {
+                             outcome = std::move(ended);
+                           }};
     store.unlock(key, members[on].has_backups ? &waiting : nullptr);
     return outcome;
   }
 
-  bool is_open(std::size_t on, std::size_t segment) { return members[on].store.gates[segment].is_open; }
-  milliseconds lost_at(std::size_t on, std::size_t segment) { return members[on].store.gates[segment].lost_at; }
+  bool is_open(std::size_t on, std::size_t segment) {
+    return members[on].store.gates[segment].is_open;
+  }
+  milliseconds lost_at(std::size_t on, std::size_t segment) {
+    return members[on].store.gates[segment].lost_at;
+  }
 
   std::deque<member> members;
   std::list<query> pending;
   std::list<socket> sockets;
   std::deque<std::optional<lifering::result<>>> outcomes;
   std::function<bool(std::size_t from, std::size_t to)> is_lost = [](auto...) { return false; };
-  std::function<bool(std::size_t from, std::size_t to)> holds_frames = [](auto...) { return false; };
+  std::function<bool(std::size_t from, std::size_t to)> holds_frames = [](auto...) {
+    return false;
+  };
   /// Responds in place of a member, unless it returns nothing.
   std::function<std::optional<std::string>(const query&, std::size_t to)> stand_in;
   milliseconds now{};
@@ -189,7 +213,8 @@ struct rig {
  private:
   void pass_frames(socket& from) {
     socket& to = *from.peer;
-    if (members[to.at].is_stopped || is_lost(from.at, to.at) || holds_frames(from.at, to.at)) return;
+    if (members[to.at].is_stopped || is_lost(from.at, to.at) || holds_frames(from.at, to.at))
+      return;
     detail::machine& machine = members[to.at].machine;
     for (const auto& frame : std::exchange(from.sent, {})) {
       if (to.id == 0) to.id = machine.on_accepted();
@@ -213,7 +238,8 @@ struct rig {
       }
       bytes_sent += each.bytes.size();
       socket& from = *std::ranges::find(sockets, each.link, &socket::id);
-      from.sent.push_back(each.what == verb::send ? std::optional(std::move(each.bytes)) : std::nullopt);
+      from.sent.push_back(each.what == verb::send ? std::optional(std::move(each.bytes))
+                                                  : std::nullopt);
     }
   }
 };

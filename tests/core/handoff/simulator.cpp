@@ -22,7 +22,8 @@ simulator::process::process(simulator& world, std::size_t at, bool keeps_backups
                .now = world.now + clock_offset}) {
   heard_at.fill(world.now);
   store.merge = [this, &world](const std::string& kept, const std::string& other) -> std::string {
-    store.was_misused |= world.checks_writes && world.writes.has_common_past(std::stoul(kept), std::stoul(other));
+    store.was_misused |=
+        world.checks_writes && world.writes.has_common_past(std::stoul(kept), std::stoul(other));
     throw std::runtime_error("the checker knows no version with two parents");
   };
 }
@@ -73,7 +74,8 @@ void simulator::settle(milliseconds limit) {
         if (members[slot] ? seen != members[slot]->known[slot] : !seen.is_gone) return false;
       }
       has_mapless = has_mapless || !each->has_map;
-      if (each->is_leaving || (each->has_map && !each->machine.status().is_settled)) return false;
+      const bool may_settle = each->has_map && !each->is_in_last_of_three_zones;
+      if (each->is_leaving || (may_settle && !each->machine.status().is_settled)) return false;
       for (const detail::gate& entrance : each->store.gates)
         open += entrance.is_open ? 1U : 0U;
     }
@@ -81,7 +83,8 @@ void simulator::settle(milliseconds limit) {
   };
   const instant deadline = now + limit;
   for (int calm = 0; calm < 5; calm = is_settled() ? calm + 1 : 0) {
-    ensure(now < deadline || calm > 0, "a segment stays closed, or has two holders or not one backup");
+    ensure(now < deadline || calm > 0,
+           "a segment stays closed, or has two holders or not one backup");
     run_for(100ms);
   }
 }
@@ -93,7 +96,7 @@ bool simulator::has_all_backups() const {
   std::size_t unprotected = 0;
   for (const member& each : members) {
     if (!each) continue;
-    if (!each->has_backups || each->store.unsavable) return true;
+    if (!each->has_backups || each->store.unsavable || each->is_in_last_of_three_zones) return true;
     owners += each->known[each->slot].phase == member_phase::serving ? 1U : 0U;
     objects += each->store.size();
     kept += each->machine.status().kept_objects;
@@ -129,14 +132,17 @@ void simulator::request(process& at, std::size_t key, bool must_write) {
   at.store.lock(key);
   if ((must_write || random.chance(3, 4)) && (!checks_writes || writes.may_write(held, erases))) {
     version = checks_writes ? writes.write(held, version, erases) : ++locks_;
-    at.store.write(key, erases ? std::nullopt : std::optional(std::to_string(version) + std::string(key, ' ')));
+    at.store.write(key, erases ? std::nullopt
+                               : std::optional(std::to_string(version) + std::string(key, ' ')));
   }
   if (must_write || !random.chance(1, 15)) return end_lock(at, key, version);
-  post(members[at.slot], up_to(200ms), [=, this](process& holder) { end_lock(holder, key, version); });
+  post(members[at.slot], up_to(200ms),
+       [=, this](process& holder) { end_lock(holder, key, version); });
 }
 
 void simulator::end_lock(process& at, std::size_t key, std::size_t version) {
-  detail::commit waiting{.deadline = now + at.clock_offset + 10s, .done = [=, this](const lifering::result<>& outcome) {
+  detail::commit waiting{.deadline = now + at.clock_offset + 10s,
+                         .done = [=, this](const lifering::result<>& outcome) {
                            ++(outcome ? commits : failed_commits);
                            if (outcome && checks_writes) writes.commit(key, version);
                          }};
@@ -172,7 +178,8 @@ void simulator::feed(const member& to, const std::function<void(detail::machine&
   for (const auto& completion : to->machine.take_completions())
     completion();
   to->machine.take_notices();
-  ensure(!to->store.was_misused, "an object was replaced under a lock, or merged with its own past");
+  ensure(!to->store.was_misused,
+         "an object was replaced under a lock, or merged with its own past");
   segments_created += to->machine.counts().segments_created - before.segments_created;
   segments_promoted += to->machine.counts().segments_promoted - before.segments_promoted;
   wake(*to, std::max(to->machine.next_deadline() - to->clock_offset, now));
@@ -206,7 +213,8 @@ void simulator::carry_out(const member& from, detail::link_action action) {
   transmit(link, other, std::nullopt);
 }
 
-void simulator::transmit(const std::shared_ptr<connection>& link, std::size_t to, std::optional<std::string> frame) {
+void simulator::transmit(const std::shared_ptr<connection>& link, std::size_t to,
+                         std::optional<std::string> frame) {
   link->frames[to].push_back(std::move(frame));
   if (link->frames[to].size() == 1) after(latency(), [=, this] { deliver(link, to); });
 }
@@ -218,14 +226,16 @@ void simulator::deliver(const std::shared_ptr<connection>& link, std::size_t to)
   const std::size_t slot = link->slot[to];
   const member target = link->ends[to].lock();
   const bool is_new = link->id[to] == 0;
-  const bool is_there = target && members[slot] == target &&
-                        (is_new ? target->machine.tag() == link->tag : target->connections.contains(link->id[to]));
+  const bool is_there =
+      target && members[slot] == target &&
+      (is_new ? target->machine.tag() == link->tag : target->connections.contains(link->id[to]));
   if (now < cut_until[from][slot] || blocks_tcp[from][slot] || blocks_queries[from][slot] ||
       (is_there && now < target->paused_until))
     return after(100ms + up_to(400ms), [=, this] { deliver(link, to); });
   if (!is_there) {
     // A host that has lost power resets nothing.
-    if (frames.back() && (members[slot] || random.chance(1, 2))) transmit(link, 1 - to, std::nullopt);
+    if (frames.back() && (members[slot] || random.chance(1, 2)))
+      transmit(link, 1 - to, std::nullopt);
     return frames.clear();
   }
   feed(target, [&](detail::machine& machine) {
@@ -243,7 +253,8 @@ void simulator::deliver(const std::shared_ptr<connection>& link, std::size_t to)
 void simulator::break_connection(std::size_t slot) {
   const auto& all = members[slot]->connections;
   if (all.empty()) return;
-  const auto link = std::next(all.begin(), static_cast<std::ptrdiff_t>(random.below(all.size())))->second;
+  const auto link =
+      std::next(all.begin(), static_cast<std::ptrdiff_t>(random.below(all.size())))->second;
   for (const std::size_t to : {0U, 1U}) {
     link->frames[to].clear();
     transmit(link, to, std::nullopt);
@@ -289,12 +300,14 @@ void simulator::send(const member& from, const detail::call& query) {
     const auto arrive = [=, this](process& target) {
       const record& sender = target.known[from->slot];
       const bool has_failed = sender.is_gone && sender.epoch == from->known[from->slot].epoch;
-      if (blocks_queries[from->slot][slot] || has_failed || now < cut_until[from->slot][slot]) return;
+      if (blocks_queries[from->slot][slot] || has_failed || now < cut_until[from->slot][slot])
+        return;
       std::optional<std::string> bytes;
       feed(members[slot], [&](auto& machine) {
         bytes = machine.respond(state->query.kind, name_of(from->slot), state->query.payload);
       });
-      if (now >= cut_until[slot][from->slot]) post(from, latency(), std::bind_front(on_response, name, bytes));
+      if (now >= cut_until[slot][from->slot])
+        post(from, latency(), std::bind_front(on_response, name, bytes));
     };
     for (int copy = random.chance(1, 10) ? 0 : 1; copy < 2; ++copy) {
       after(latency() * (copy == 0 ? 3 : 1), [=, this] { post(members[slot], 0ms, arrive); });
@@ -389,7 +402,8 @@ void simulator::gossip(const member& at) {
   std::size_t peers = 0;
   std::vector<std::size_t> unresponsive;
   for (std::size_t slot = 0; slot < slots; ++slot) {
-    if (was_paused || (reaches(at->slot, slot) && now >= cut_until[slot][at->slot])) at->heard_at[slot] = now;
+    if (was_paused || (reaches(at->slot, slot) && now >= cut_until[slot][at->slot]))
+      at->heard_at[slot] = now;
     if (slot == at->slot) continue;
     if (!at->known[slot].is_gone) ++peers;
     if (!at->known[slot].is_gone && now - at->heard_at[slot] > 1s) unresponsive.push_back(slot);
@@ -447,18 +461,25 @@ void simulator::show_view(const member& at) {
                                      std::ranges::contains(to.suspects, slot), zone_of(slot)};
       }
       if (each.phase != member_phase::serving) continue;
-      ring.emplace_back(lifering::mix32(slot * 64 + static_cast<std::uint32_t>(each.weight) + 1), slot);
+      ring.emplace_back(lifering::mix32(slot * 64 + static_cast<std::uint32_t>(each.weight) + 1),
+                        slot);
       seen.ring_checksum += ring.back().first;
       seen.has_other_zone |= zone_of(slot) != seen.self.zone;
     }
+    to.is_in_last_of_three_zones =
+        seen.failed_zones.size() - seen.failed_zones.count(seen.self.zone) >= 2 &&
+        std::ranges::all_of(seen.peers, [&](const auto& each) { return each.second.zone == seen.self.zone; });
     static constexpr std::string_view digits = "0123456789";
     const auto lists = std::make_shared<std::array<std::vector<std::string_view>, segments>>();
     for (std::uint32_t segment = 0; segment < segments; ++segment) {
-      std::ranges::sort(ring, {}, [segment](const auto& each) { return lifering::mix32(each.first + segment); });
+      std::ranges::sort(
+          ring, {}, [segment](const auto& each) { return lifering::mix32(each.first + segment); });
       for (const auto& [salt, slot] : ring)
         (*lists)[segment].push_back(digits.substr(slot, 1));
     }
-    seen.owner_of = [lists](std::uint32_t segment) { return (*lists)[segment].empty() ? "" : (*lists)[segment][0]; };
+    seen.owner_of = [lists](std::uint32_t segment) {
+      return (*lists)[segment].empty() ? "" : (*lists)[segment][0];
+    };
     seen.successors_of = [lists](std::uint32_t segment, std::size_t count) {
       std::vector<std::string_view> first = (*lists)[segment];
       first.resize(std::min(first.size(), count));

@@ -58,6 +58,7 @@ class simulator {
     std::array<instant, slots> heard_at{};
     std::vector<std::size_t> suspects{};
     bool is_isolated = false;
+    bool is_in_last_of_three_zones = false;  ///< It then keeps no backups, as it may be partitioned.
     std::map<std::uint64_t, std::shared_ptr<connection>> connections{};
 
     instant wakes_at = instant::max();
@@ -91,7 +92,8 @@ class simulator {
   void after(milliseconds delay, std::function<void()> event);
 
   void run_for(milliseconds time);
-  /// Throws unless all members agree, each segment is open at its owner, and has one backup if it can, within `limit`.
+  /// Throws unless all members agree, each segment is open at its owner, and has one backup if it
+  /// can, within `limit`.
   void settle(milliseconds limit);
   /// Locks the key on that member, if it may, and then reads, changes or erases its object.
   void request(process& at, std::size_t key, bool must_write = false);
@@ -99,7 +101,9 @@ class simulator {
 
   milliseconds up_to(milliseconds limit);
   static std::string name_of(std::size_t slot) { return std::to_string(slot); }
-  std::string zone_of(std::size_t slot) const { return zones == 0 ? "" : std::to_string(slot % zones); }
+  std::string zone_of(std::size_t slot) const {
+    return zones == 0 ? "" : std::to_string(slot % zones);
+  }
 
   lifering::base::rng random;
   instant now{100'000};
@@ -128,7 +132,8 @@ class simulator {
   void feed(const member& to, const std::function<void(detail::machine&)>& input);
   void send(const member& from, const detail::call& query);
   void carry_out(const member& from, detail::link_action action);
-  void transmit(const std::shared_ptr<connection>& link, std::size_t to, std::optional<std::string> frame);
+  void transmit(const std::shared_ptr<connection>& link, std::size_t to,
+                std::optional<std::string> frame);
   void deliver(const std::shared_ptr<connection>& link, std::size_t to);
   void wake(process& sleeper, instant deadline);
   void end_lock(process& at, std::size_t key, std::size_t version);

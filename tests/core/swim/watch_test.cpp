@@ -16,7 +16,8 @@ class watching_member : public fixture {
  public:
   static constexpr std::uint64_t direct_path = 77;
 
-  explicit watching_member(config settings = paper_settings()) : fixture(5, with_watches(std::move(settings))) {
+  explicit watching_member(config settings = paper_settings())
+      : fixture(5, with_watches(std::move(settings))) {
     REQUIRE(run_until([this] { return !streams.empty(); }, 5s));
     watch = streams.back().stream;
     successor = peer_at(streams.back().to);
@@ -25,7 +26,8 @@ class watching_member : public fixture {
 
   void ack_watch(std::uint64_t path = direct_path) {
     handle(stream_opened{watch, direct_path});
-    handle(stream_received{watch, packet_with(successor, ack{.sequence = request.sequence, .path = path})});
+    handle(stream_received{
+        watch, packet_with(successor, ack{.sequence = request.sequence, .path = path})});
     datagrams.clear();
     streams.clear();
     unresponsive.insert(successor);
@@ -34,7 +36,8 @@ class watching_member : public fixture {
   void close_udp(std::size_t peer) { handle(port_closed{record_of(peer)->address}); }
   void close_tcp() { handle(stream_ended{streams.back().stream, errc::unreachable}); }
 
-  /// Whether the tested member holds a watch for this packet's sender, who connects from that address.
+  /// Whether the tested member holds a watch for this packet's sender, who connects from that
+  /// address.
   bool holds(packet from, const endpoint& source) {
     const stream_id stream{accepted_stream_bit | ++last_accepted_};
     from.body = ping{9, "m0", machine.self()->epoch, true};
@@ -76,7 +79,8 @@ class watching_member : public fixture {
 
 }  // namespace
 
-TEST_CASE("a watcher declares an exit once both ports are closed, and tells every peer", "[swim][watch]") {
+TEST_CASE("a watcher declares an exit once both ports are closed, and tells every peer",
+          "[swim][watch]") {
   watching_member tested;
   CHECK(tested.request.is_watch);
   tested.ack_watch();
@@ -101,7 +105,8 @@ TEST_CASE("a watcher soon repeats a ping that the dying process has swallowed", 
   CHECK(!tested.datagrams_with<ping>().empty());
 }
 
-TEST_CASE("without datagrams, a closed watch and a rejected connection show an exit", "[swim][watch]") {
+TEST_CASE("without datagrams, a closed watch and a rejected connection show an exit",
+          "[swim][watch]") {
   config settings = paper_settings();
   settings.has_only_streams = true;
   watching_member tested(settings);
@@ -119,7 +124,9 @@ TEST_CASE("any other end of a watch starts no check", "[swim][watch]") {
   }
   SECTION("a last frame") {
     tested.ack_watch();
-    tested.handle(stream_received{tested.watch, tested.packet_with(tested.successor, swim::rejection{rejection_reason::busy, ""})});
+    tested.handle(stream_received{
+        tested.watch,
+        tested.packet_with(tested.successor, swim::rejection{rejection_reason::busy, ""})});
     tested.handle(stream_ended{tested.watch, {}});
   }
   SECTION("a peer that sees other addresses, or holds no watches") {
@@ -136,13 +143,15 @@ TEST_CASE("a successor that holds no watch is asked about once a minute", "[swim
   tested.frames.clear();
   tested.run_for(10min);
   const auto attempts = std::ranges::count_if(tested.frames, [](const fixture::sent& each) {
-    return std::holds_alternative<ping>(each.content.body) && std::get<ping>(each.content.body).is_watch;
+    return std::holds_alternative<ping>(each.content.body) &&
+           std::get<ping>(each.content.body).is_watch;
   });
   CHECK(attempts >= 9);
   CHECK(attempts <= 10);
 }
 
-TEST_CASE("a member holds a watch only for its predecessor, from that member's host", "[swim][watch]") {
+TEST_CASE("a member holds a watch only for its predecessor, from that member's host",
+          "[swim][watch]") {
   watching_member tested;
   const std::size_t predecessor = tested.find_predecessor();
   CHECK(!tested.holds(tested.packet_from(predecessor), endpoint::v4({10, 9, 9, 9}, 50000)));
@@ -151,7 +160,8 @@ TEST_CASE("a member holds a watch only for its predecessor, from that member's h
   CHECK(!tested.holds(stranger, tested.record_of(predecessor)->address));
 }
 
-TEST_CASE("a new watch replaces the held one, and none counts against the limit of streams", "[swim][watch]") {
+TEST_CASE("a new watch replaces the held one, and none counts against the limit of streams",
+          "[swim][watch]") {
   config settings = paper_settings();
   settings.limits.streams = 4;
   watching_member tested(settings);
@@ -162,7 +172,8 @@ TEST_CASE("a new watch replaces the held one, and none counts against the limit 
   }
 }
 
-TEST_CASE("a leaver tells its watcher in the last frame, and holds no further watch", "[swim][watch]") {
+TEST_CASE("a leaver tells its watcher in the last frame, and holds no further watch",
+          "[swim][watch]") {
   watching_member tested;
   const std::size_t predecessor = tested.find_predecessor();
   tested.frames.clear();
@@ -183,12 +194,14 @@ TEST_CASE("a peer accepts a reported exit at the first closed port", "[swim][wat
   CHECK(tested.machine.stats().exits_seen == 0);
 }
 
-TEST_CASE("a reported exit that a peer cannot confirm is an ordinary report of a failure", "[swim][watch]") {
+TEST_CASE("a reported exit that a peer cannot confirm is an ordinary report of a failure",
+          "[swim][watch]") {
   watching_member tested;
   const bool responds = GENERATE(false, true);
   if (!responds) tested.unresponsive.insert(2);
   tested.receive(1, tested.exit_of(2, 1));
-  REQUIRE(tested.run_until([&] { return tested.state(2) != member_state::alive; }, responds ? 2ms : 2s));
+  REQUIRE(tested.run_until([&] { return tested.state(2) != member_state::alive; },
+                           responds ? 2ms : 2s));
   CHECK(tested.state(2) == member_state::suspect);
   tested.receive(2, tested.alive(2, 2));
   tested.unresponsive.clear();

@@ -58,13 +58,16 @@ std::uint64_t streams::path(member_id member, swim::stream_id stream) const {
 }
 
 void streams::end_all(member_id member, bool is_orderly) {
-  for (auto next = ends_.lower_bound({member, swim::stream_id{0}}); next != ends_.end() && next->first.first == member; ++next) {
+  for (auto next = ends_.lower_bound({member, swim::stream_id{0}});
+       next != ends_.end() && next->first.first == member; ++next) {
     const connection_ptr& which = next->second.of;
     if (!which->ends[1].listening || std::exchange(which->is_broken, true)) continue;
     const bool is_reset = !is_orderly && !is_proxied(*which);
-    const std::error_code error = is_reset ? std::make_error_code(std::errc::connection_reset) : std::error_code();
+    const std::error_code error =
+        is_reset ? std::make_error_code(std::errc::connection_reset) : std::error_code();
     for (const int side : {0, 1})
-      clock_.after(network_.draw_latency(), [this, which, side, error] { end_side(which, side, error); });
+      clock_.after(network_.draw_latency(),
+                   [this, which, side, error] { end_side(which, side, error); });
   }
 }
 
@@ -85,7 +88,8 @@ void streams::process_ended(member_id member, presence left_behind) {
     end& own = at.of->ends[at.side];
     own.listening = false;
     if (left_behind != presence::port_closed) continue;
-    own.is_watch && own.outgoing.empty() ? close_other(at.of, at.side, 0) : reset_other(at.of, at.side);
+    own.is_watch&& own.outgoing.empty() ? close_other(at.of, at.side, 0)
+                                        : reset_other(at.of, at.side);
   }
 }
 
@@ -269,11 +273,15 @@ void streams::close_other(const connection_ptr& which, int side, unsigned attemp
   constexpr unsigned max_attempts = 8;  // Linux's tcp_orphan_retries.
   const end& from = which->ends[side];
   const end& to = which->ends[1 - side];
-  if (!to.listening || attempt == max_attempts || hosts_.at(side == 0 ? which->from : which->to) == presence::unreachable)
+  if (!to.listening || attempt == max_attempts ||
+      hosts_.at(side == 0 ? which->from : which->to) == presence::unreachable)
     return;
-  const auto on_link = network_.passes(from.member, to.member) ? network_.cross_link(from.member, to.member, 0) : std::nullopt;
+  const auto on_link = network_.passes(from.member, to.member)
+                           ? network_.cross_link(from.member, to.member, 0)
+                           : std::nullopt;
   if (!on_link) {
-    return clock_.after(doubled(segment_timeout, attempt), [this, which, side, attempt] { close_other(which, side, attempt + 1); });
+    return clock_.after(doubled(segment_timeout, attempt),
+                        [this, which, side, attempt] { close_other(which, side, attempt + 1); });
   }
   clock_.at(std::max(clock_.now() + network_.draw_latency() + *on_link, from.last_arrival),
             [this, which, side] { end_side(which, 1 - side, {}); });

@@ -2,8 +2,9 @@
 //
 // A lost SYN or SYN-ACK costs 1 s, doubling; a lost segment 200 ms, doubling. Cuts block a stream
 // in both directions, since the acknowledgements don't come back either. A paused process's kernel
-// still accepts and receives. A process that exits resets its streams, but closes its watches in order,
-// since they are idle. A host that is powered off sends nothing, and its streams end at their deadline.
+// still accepts and receives. A process that exits resets its streams, but closes its watches in
+// order, since they are idle. A host that is powered off sends nothing, and its streams end at
+// their deadline.
 #pragma once
 
 #include <cstdint>

@@ -220,7 +220,7 @@ class node_driver final : effects, component, network::listener {
   asio::steady_timer timer_{io_};
   /// When `timer_` next runs the state machine.
   instant timer_at_ = instant::max();
-  gossip_view gossip_;  ///< What read_cluster() has last read.
+  gossip_view gossip_;           ///< What read_cluster() has last read.
   bool has_departures_ = false;  ///< Whether that includes the members that have left.
   /// The phase of our cluster member, as read_cluster() last read it.
   member_phase phase_ = member_phase::joining;

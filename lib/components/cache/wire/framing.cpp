@@ -14,11 +14,11 @@ constexpr std::size_t frame_target_size = 64 << 10;
 /// The largest frame, in bytes: the largest value, plus room for whatever is sent with it.
 constexpr std::size_t max_frame = max_value_size + (1 << 20);
 constexpr wire::channel_protocol cache_protocol{.magic = "lifering-shards",
-                                          .name = "cache",
-                                          .version = protocol_version,
-                                          .oldest_version = oldest_version,
-                                          .oldest_reader = oldest_reader,
-                                          .max_frame = max_frame};
+                                                .name = "cache",
+                                                .version = protocol_version,
+                                                .oldest_version = oldest_version,
+                                                .oldest_reader = oldest_reader,
+                                                .max_frame = max_frame};
 
 }  // namespace
 

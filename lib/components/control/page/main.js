@@ -22,7 +22,8 @@ function makeView(overview, search) {
     failed: members.filter(isRecentlyFailed), suspects: members.filter(m => m.state === 'suspect') };
 }
 
-function describeLookup({ key, ring }, lookup) {
+function describeLookup({ key, ring }, lookup, shownRing) {
+  if (state.failure && ring !== shownRing) return 'That ring is unknown while the page is disconnected.';
   if (state.failure) return key && 'The owner is unknown while the page is disconnected.';
   if (ring && !state.view.rings.includes(ring)) return richText`No member offers ${nameElement(ring)}.`;
   if (!key) return 'Enter a key to see its owner and fallback members.';
@@ -45,8 +46,8 @@ function showRingNames(rings, chosen) {
 
 // Shows the health report that the server has made; see lib/components/control/health_report.hpp. The page has no rule of its own for
 // what is healthy.
-function showHealth({ well, headline, summary }) {
-  show('headline', styled(well ? '' : 'alarm', headline));
+function showHealth({ well, warnings = [], headline, summary }) {
+  show('headline', styled(well && !warnings.length ? '' : 'alarm', headline));
   show('detail', summary);
   document.title = (well ? '' : '✕ ') + byId('headline').textContent;
 }
@@ -61,20 +62,22 @@ function describeFailure({ view, respondedAt, failure: { explanation } }) {
 function showCluster({ view, serviceView, failure, events, metrics, expanded }) {
   const asked = question(), { key, ring, find } = asked;
   const lookup = !failure && state.lookup?.key === key && state.lookup.ring === ring ? state.lookup : null;
-  const chosen = [view, serviceView].find(each => each?.ring === ring) ?? makeView({ ring, members: [], others: [] });
-  show('members-title', ring ? richText`Members that offer ${nameElement(ring)}` : 'Members');
+  // Until the chosen ring has arrived, the former one stays, under its own title.
+  const chosen = [view, serviceView].find(each => each?.ring === ring) ?? serviceView ?? view;
+  show('members-title', chosen.ring ? richText`Members that offer ${nameElement(chosen.ring)}` : 'Members');
   showRingNames(view.rings, ring);
-  show('answer', describeLookup(asked, lookup));
+  show('answer', describeLookup(asked, lookup, chosen.ring));
   showPicture(chosen, lookup?.owners ?? []);
-  showEvents(events, view);
+  showEvents(events, view, !ring);
   showMembers(chosen, find, expanded);
-  showServices(metrics);
+  showServices(metrics, view.self);
 }
 
 function render() {
   const { view, failure, signIn } = state;
   document.body.classList.toggle('stale', !!failure);
   byId('sign-in').hidden = !signIn;
+  byId('sign-out').hidden = !token || !!signIn;
   byId('submit').disabled = signIn === signInTexts.pending;
   byId('data').hidden = !view || !!signIn;
   show('viewpoint', view && richText`${html('b', {}, nameElement(view.cluster))} as seen by ${nameElement(view.self)}`);
@@ -88,10 +91,9 @@ function render() {
 async function load({ key, ring, find }) {
   const overview = await get('overview', { find, wait: !state.view || !!state.failure });
   // A service ring disappears with its last member, which can happen between two requests.
-  const getOnRing = (path, query) => (!ring || overview.rings.includes(ring))
-    && get(path, { ...query, ring }).catch(error => error.status === 404 ? null : Promise.reject(error));
-  const [{ metrics }, found, serviceOverview] = await Promise.all(
-    [get('services'), key && getOnRing('owner', { key }), ring && getOnRing('overview', { find, wait: false })]);
+  const findOwner = () => get('owner', { key, ring }).catch(error => error.status === 404 ? null : Promise.reject(error));
+  const [{ metrics }, found, serviceOverview] = await Promise.all([get('services'),
+    key && (!ring || overview.rings.includes(ring)) && findOwner(), ring && get('overview', { find, ring, wait: false })]);
   const before = state.lookup?.key === key && state.lookup.ring === ring ? state.lookup : {};
   Object.assign(state, { view: makeView(overview, find), serviceView: serviceOverview ? makeView(serviceOverview, find) : null,
     lookup: found ? { ...found, key, ring, previous: found.owner === before.owner ? before.previous : before.owner } : null,
@@ -102,12 +104,13 @@ let stream = null;
 
 // A browser opens at most six connections to one server, so a hidden tab closes its stream of events.
 function listen() {
-  if (document.hidden || state.failure) return stream?.abort();
+  if (document.hidden || state.failure || token === null) return stream?.abort();
   if (stream) return;
   stream = new AbortController();
   let received = [];  // Each connection begins with the recent events.
   readEvents(stream.signal, events => {
     state.events = received = [...received, ...events].slice(-maxEvents);
+    render();
     refresh();
   }).catch(() => {}).then(() => {
     stream = null;
@@ -118,6 +121,7 @@ function listen() {
 async function update() {
   state.failure = await load(question()).then(() => null, error => error);
   listen();
+  if (token === null) return;  // The user has signed out meanwhile.
   if (state.failure?.status === 401)
     return askForToken(signInTexts[!token ? 'missing' : token === tabStorage[tokenItem] ? 'replaced' : 'wrong']);
   if (token && !state.failure) tabStorage[tokenItem] = token;

@@ -15,8 +15,12 @@ const arcPath = (from, to, radius) =>
 const sector = (style, { from, to }, inner, outer) => svg('path', { class: style,
   d: `M${point(from, outer)}${arcPath(from, to, outer)}L${point(to, inner)}${arcPath(to, from, inner)}Z` });
 
-// The colour of the zone at that position. Neighbours differ in hue and in lightness, and no hue is near the alarm's.
-const zoneColor = index => `color: oklch(calc(var(--zone-lightness) + ${index % 3 * 0.1}) 0.09 ${170 + (80 + index * 55) % 144})`;
+// The colour of the zone at that position. Three hues in three shades give nine zones distinct colours, and the next nine lie
+// between those. Neighbours differ in both, and no hue is near the alarm's.
+function zoneColor(index) {
+  const offset = Math.floor(index / 9) % 2 / 2, shade = (index + Math.floor(index / 3)) % 3;
+  return `color: oklch(calc(var(--zone-lightness) + ${(shade + offset) * 0.13}) 0.11 ${[250, 175, 325][index % 3] - offset * 75})`;
+}
 const zonesOf = members => [...new Set(members.filter(m => m.fullShare).map(m => m.zone))].sort(compareNames);
 
 // Members are sorted by zone, so that a lost zone appears as one gap.

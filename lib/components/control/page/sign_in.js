@@ -20,9 +20,15 @@ function askForToken(texts) {
 byId('sign-in').onsubmit = event => {
   event.preventDefault();
   token = byId('token').value.trim();
-  // No token has other characters, and fetch() could not send them.
-  if (!/^[!-~]+$/.test(token)) return askForToken(signInTexts.wrong);
+  // No token is longer or has other characters, and it could not be sent.
+  if (!/^[!-~]{1,4096}$/.test(token)) return askForToken(signInTexts.wrong);
   state.signIn = signInTexts.pending;
   render();
   refreshForUser();
+};
+
+// Loading the page again also removes the cluster's data from it.
+byId('sign-out').onclick = () => {
+  askForToken(signInTexts.missing);
+  location.reload();
 };

@@ -161,7 +161,7 @@ class server final : component {
   void wait_for_work(bool accepting, std::chrono::milliseconds max_sleep);
   void resume_ready_connections();
   std::chrono::milliseconds resume_long_polls();
-  void finish_requests();
+  void close_connections();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
   void close_longest_idle();
@@ -293,7 +293,7 @@ void server::run() {
     MHD_run(daemon_.get());
     wait_for_work(accepting, resume_long_polls());
   }
-  finish_requests();
+  close_connections();
 }
 
 /// Accepts waiting connections. Returns false if the process has run out of descriptors or memory,
@@ -387,7 +387,7 @@ std::chrono::milliseconds server::resume_long_polls() {
 /// without blocking; the response to the POST /leave that ends the process is one of them. It also
 /// resumes every connection, because MHD_stop_daemon() requires that none is suspended. No request
 /// may begin to wait once `stopping_` is set.
-void server::finish_requests() {
+void server::close_connections() {
   for (auto& client : connections_) {
     if (client.worker_job && client.worker_job->worker.joinable()) client.worker_job->worker.join();
     client.end_stream();
@@ -570,7 +570,7 @@ void server::expire_abandoned_long_polls() {
 MHD_Result server::send_table(connection& client) {
   client.state = stage::downloading;
   client.last_active = std::chrono::steady_clock::now();
-  // If there is no table, the server is stopping, and finish_requests() has resumed the request.
+  // If there is no table, the server is stopping, and close_connections() has resumed the request.
   if (!client.table) return client.reject(503, "this member is stopping");
   const auto* resp = client.table->response_to(client.table_query);
   return resp ? send_response(client.handle, *resp, MHD_RESPMEM_PERSISTENT)

@@ -136,7 +136,8 @@ awaitable<void> front_end::linger(client& from, bool is_request_received) {
 awaitable<persistence> front_end::serve_request(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
-  incoming_request request({router_.recipient_on(link), from->ip, host_, router_.options.max_buffered_body});
+  incoming_request request(
+      {router_.recipient_on(link), from->ip, host_, router_.options.max_buffered_body});
   set_idle(from, true);  // A request's first byte restarts the time.
 
   std::optional<http_error> error;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <cstdint>
 #include <utility>
 
 #include "base/time.hpp"
@@ -20,7 +21,7 @@ class hang_detector {
       : timeout_(timeout), last_advance_(now) {}
 
   void on_response() noexcept {
-    state_ = state::responsive;
+    if (std::exchange(state_, state::responsive) != state::responsive) ++recoveries_;
     silence_ = {};
   }
 
@@ -38,6 +39,9 @@ class hang_detector {
 
   state current() const noexcept { return state_; }
 
+  /// How often the server has become responsive. It reveals a hang that has already ended.
+  std::uint64_t recoveries() const noexcept { return recoveries_; }
+
   bool needs_probe() const noexcept {
     return state_ != state::responsive ||
            silence_ >= std::min<base::duration>(timeout_ / 5, std::chrono::seconds(1));
@@ -53,6 +57,7 @@ class hang_detector {
   base::time_point last_advance_;
   base::duration silence_{};
   state state_ = state::starting;
+  std::uint64_t recoveries_ = 0;
 };
 
 }  // namespace lifering::http_detail

@@ -20,6 +20,10 @@ class parser {
   /// message is done or invalid, those are fewer than `limits.bytes`.
   virtual std::size_t feed(std::string_view bytes) = 0;
 
+  /// If all these bytes belong to a body without chunks, and `parsed.body` is empty, swaps them
+  /// with it.
+  virtual void adopt_body(std::string& bytes) = 0;
+
   /// Reports that the sender has closed the connection in an orderly way.
   virtual void on_end_of_input() = 0;
 
@@ -31,5 +35,8 @@ class parser {
   bool is_done = false;
   std::optional<http_error> error;
 };
+
+/// Empty for an unknown status.
+std::string reason_phrase(int status);
 
 }  // namespace lifering::http_detail

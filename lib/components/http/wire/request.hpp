@@ -2,7 +2,8 @@
 // and produces all bytes that are sent for it. It performs no I/O, so a fuzzer can drive it.
 #pragma once
 
-#include <lifering/http.hpp>
+#include <lifering/http/call.hpp>
+#include <memory>
 
 #include "http/wire/parser.hpp"
 
@@ -54,6 +55,8 @@ class incoming_request {
   // Properties.
 
   const http_request& buffered() const noexcept { return buffered_; }
+  /// The same for a handler, which may keep it. Requires is_routable().
+  std::shared_ptr<const http_request> share() const noexcept { return shared_; }
   sender from() const noexcept { return from_; }
   const forwarding& forwarded() const noexcept { return forwarded_; }
   bool is_read() const noexcept;
@@ -87,7 +90,8 @@ class incoming_request {
 
   const request_context context_;
   std::unique_ptr<parser> parser_ = parser::for_request(router_limits);
-  http_request buffered_;
+  std::shared_ptr<http_request> shared_ = std::make_shared<http_request>();
+  http_request& buffered_ = *shared_;
   sender from_ = sender::client;
   forwarding forwarded_;
   bool expects_continue_ = false;

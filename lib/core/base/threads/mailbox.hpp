@@ -29,8 +29,8 @@ class mailbox {
 
   void wake() { post(nullptr); }
 
-  /// For a step that waits by itself, and returns a time that has passed. `interrupt` ends that wait.
-  /// It runs under the mutex, and not after close().
+  /// For a step that waits by itself, and returns a time that has passed. `interrupt` ends that
+  /// wait. It runs under the mutex, and not after close().
   void interrupt_with(std::function<void()> interrupt) {
     const unique_lock lock(mutex_);
     interrupt_ = std::move(interrupt);

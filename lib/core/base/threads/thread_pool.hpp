@@ -44,15 +44,18 @@ class thread_pool {
   /// known to hang: the wait ends when no more than that many are still running, or after
   /// `timeout`. Tasks that still run then continue on detached threads, so they must own the data
   /// that they use.
-  void finish(std::size_t hung_tasks = 0, std::chrono::milliseconds timeout = std::chrono::milliseconds::max()) {
+  void finish(std::size_t hung_tasks = 0,
+              std::chrono::milliseconds timeout = std::chrono::milliseconds::max()) {
     state& pool = *state_;
     std::jthread last_ended;  // Declared before the lock, so that it is joined without the lock.
     unique_lock lock(pool.mutex_);
     if (std::exchange(pool.is_finishing_, true)) return;
     pool.has_task_.notify_all();
-    pool.thread_ended_.wait_for(lock, detail::bounded(timeout), [&]() LIFERING_REQUIRES(pool.mutex_) {
-      return pool.tasks_.empty() && pool.idle_threads_ == 0 && pool.threads_.size() <= hung_tasks;
-    });
+    pool.thread_ended_.wait_for(lock, detail::bounded(timeout),
+                                [&]() LIFERING_REQUIRES(pool.mutex_) {
+                                  return pool.tasks_.empty() && pool.idle_threads_ == 0 &&
+                                         pool.threads_.size() <= hung_tasks;
+                                });
     for (std::jthread& thread : pool.threads_)
       thread.detach();
     last_ended = std::move(pool.last_ended_);

@@ -53,7 +53,7 @@ bool member_diagnostics::warming_up() const noexcept {
 }
 
 std::vector<member> member_diagnostics::owners(std::string_view service, std::string_view key,
-                                      std::size_t n) const {
+                                               std::size_t n) const {
   return cluster_driver::of(*cluster_).publisher().ring_of(service)->owners(key, n);
 }
 

@@ -34,8 +34,7 @@ result<> send_datagram(cluster_driver& driver, std::string_view to, std::string 
   const auto max_size = driver.state().max_direct_payload;
   if (auto check = check_payload("message", payload.size(), max_size); check.error)
     return check.status();
-  make_request(driver, send_message, std::string(to), /*reliable=*/false,
-               std::move(payload))
+  make_request(driver, send_message, std::string(to), /*reliable=*/false, std::move(payload))
       .begin(nullptr);
   return {};
 }
@@ -47,8 +46,7 @@ request<result<>> broadcast_request(cluster_driver& driver, std::string payload)
   const auto max_size = driver.state().max_broadcast_payload;
   if (auto check = check_payload("message", payload.size(), max_size); check.error)
     return completed_request(driver, std::move(check));
-  return make_request(driver, send_message, std::string(), /*reliable=*/false,
-                      std::move(payload));
+  return make_request(driver, send_message, std::string(), /*reliable=*/false, std::move(payload));
 }
 
 /// Checks the arguments of messenger::send_reliably(), and prepares the operation that sends the
@@ -59,8 +57,7 @@ request<result<>> reliable_request(cluster_driver& driver, std::string_view to,
     return completed_request(driver, std::move(check));
   if (auto check = check_peer(driver, to); check.error)
     return completed_request(driver, std::move(check));
-  return make_request(driver, send_message, std::string(to), /*reliable=*/true,
-                      std::move(payload));
+  return make_request(driver, send_message, std::string(to), /*reliable=*/true, std::move(payload));
 }
 
 }  // namespace

@@ -65,13 +65,14 @@ result<> serve_until_end(cluster& member, const run_options& options,
                          const std::optional<leave_signals>& signals) {
   cluster_driver& driver = cluster_driver::of(member);
   std::optional<health_check> check;
-  if (!signals || !signals->has_arrived()) {
+  if (!options.stop_token.stop_requested() && (!signals || !signals->has_arrived())) {
     if (options.is_healthy) check.emplace(member, options);
     make_request(driver, &cluster_driver::serve_when_joined).begin(nullptr);
   }
+  const auto leave = [&] { leave_request(driver, options.leave_timeout).begin(nullptr); };
+  const std::stop_callback on_stop(options.stop_token, leave);
   // A member that has ended before we attached would never cancel the wait.
-  if (signals && !driver.run_state().has_ended() && signals->wait())
-    leave_request(driver, options.leave_timeout).begin(nullptr);
+  if (signals && !driver.run_state().has_ended() && signals->wait()) leave();
   result<> outcome = driver.run_state().wait_for_end();
   driver.components().for_each([](component& each) { each.finish_requests(); });
   return outcome;

@@ -25,7 +25,8 @@ unsigned count_shard_bits(const cluster& member, std::string_view user, unsigned
   return placement.segment_bits;
 }
 
-result<> claim_segments(const cluster& member, std::vector<std::uint32_t> segments, bool claims_only) {
+result<> claim_segments(const cluster& member, std::vector<std::uint32_t> segments,
+                        bool claims_only) {
   auto& driver = cluster_driver::of(member);
   std::ranges::sort(segments);
   segments.erase(std::unique(segments.begin(), segments.end()), segments.end());

@@ -14,8 +14,7 @@ namespace lifering::cluster_detail {
 class coalescer {
  public:
   /// `length` is the coalescing period.
-  explicit coalescer(base::duration length = default_coalescing_time) noexcept
-      : length_(length) {}
+  explicit coalescer(base::duration length = default_coalescing_time) noexcept : length_(length) {}
 
   /// Starts a period.
   void start(base::time_point now) noexcept { end_ = now + length_; }

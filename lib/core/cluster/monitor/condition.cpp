@@ -40,16 +40,23 @@ member_condition condition_of(const condition_inputs& inputs) {
     text += "a duplicate at " + duplicate->to_string() +
             ", which takes over the name when the member stops";
   }
+  std::optional<std::chrono::steady_clock::time_point> lost_at;
   for (const auto& [name, report] : inputs.components) {
     condition.is_rebalancing |= !report.available || report.settled_in != inputs.phase;
     condition.is_degraded |= report.degraded;
     condition.has_warning |= report.warning;
     condition.lacks_room |= report.lacks_room;
+    condition.unprotected_keys += report.unprotected_keys;
+    lost_at = std::max(lost_at, report.lost_at);
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
+  condition.is_on_schedule = condition.is_rebalancing && !inputs.has_overdue_component;
+  const auto now = std::chrono::steady_clock::now();
+  if (lost_at && now - *lost_at < member_condition::max_loss_age)
+    condition.loss_age = std::chrono::floor<std::chrono::seconds>(now - *lost_at);
   condition.is_out_of_descriptors = is_out_of_descriptors();
   condition.is_unhealthy = inputs.lifecycle.is_unhealthy;
   condition.flap_damping_left = inputs.flap_damping_left;
@@ -89,6 +96,9 @@ std::string member_condition::encode() const {
   out.set_accepts_unencrypted(accepts_unencrypted);
   out.set_overrides_quorum(overrides_quorum);
   out.set_lacks_room(lacks_room);
+  out.set_is_on_schedule(is_on_schedule);
+  out.set_unprotected_keys(unprotected_keys);
+  if (loss_age) out.set_loss_age_seconds(static_cast<std::uint32_t>(loss_age->count()));
   return out.SerializeAsString();
 }
 
@@ -105,6 +115,9 @@ std::optional<member_condition> member_condition::decode(std::string_view bytes)
   condition.accepts_unencrypted = in.accepts_unencrypted();
   condition.overrides_quorum = in.overrides_quorum();
   condition.lacks_room = in.lacks_room();
+  condition.is_on_schedule = in.is_on_schedule();
+  condition.unprotected_keys = in.unprotected_keys();
+  if (in.has_loss_age_seconds()) condition.loss_age = std::chrono::seconds(in.loss_age_seconds());
   return condition;
 }
 

@@ -20,6 +20,7 @@ struct condition_inputs {
   lifecycle_status lifecycle;
   std::string routing_faults;  ///< See routed_calls::describe_faults().
   std::map<std::string, component_report> components;
+  bool has_overdue_component;  ///< See components::is_any_overdue().
   std::optional<std::chrono::seconds> flap_damping_left;
   /// For how long a listener or a callback of the application has been running.
   base::duration time_in_call;

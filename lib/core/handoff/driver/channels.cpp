@@ -32,14 +32,16 @@ void clear(std::string& buffer) {
 }  // namespace
 
 channels::descriptor::descriptor(int opened) : number(opened) {
-  if (opened < 0) throw std::system_error(errno, std::system_category(), "failed to start a handoff map");
+  if (opened < 0)
+    throw std::system_error(errno, std::system_category(), "failed to start a handoff map");
 }
 
 channels::descriptor::~descriptor() {
   ::close(number);
 }
 
-channels::channel::channel(std::shared_ptr<net::lent_stream> lent, const std::shared_ptr<const keyring>& keys, bool dials)
+channels::channel::channel(std::shared_ptr<net::lent_stream> lent,
+                           const std::shared_ptr<const keyring>& keys, bool dials)
     : stream(std::move(lent)), frames(link_protocol, keys, dials, ""), is_dialed(dials) {}
 
 channels::channels(machine& user, std::shared_ptr<const keyring> keys)
@@ -51,19 +53,25 @@ channels::channels(machine& user, std::shared_ptr<const keyring> keys)
   ::epoll_ctl(epoll_.number, EPOLL_CTL_ADD, alarm_.number, &each_write);
 }
 
-channels::channel& channels::add(std::uint64_t id, std::shared_ptr<net::lent_stream> stream, bool dials) {
+channels::channel& channels::add(std::uint64_t id, std::shared_ptr<net::lent_stream> stream,
+                                 bool dials) {
   stream->notify([this] { interrupt(); });
   return channels_.try_emplace(id, std::move(stream), keys_, dials).first->second;
 }
 
-void channels::add_dialed(std::uint64_t id, std::shared_ptr<net::lent_stream> stream, std::uint64_t tag) {
-  add(id, std::move(stream), /*dials=*/true).frames.output().insert(0, net::lent_stream::preamble(tag));
+void channels::add_dialed(std::uint64_t id, std::shared_ptr<net::lent_stream> stream,
+                          std::uint64_t tag) {
+  add(id, std::move(stream), /*dials=*/true)
+      .frames.output()
+      .insert(0, net::lent_stream::preamble(tag));
   interrupt();  // It may have connected already.
 }
 
 void channels::add_accepted(std::shared_ptr<net::lent_stream> stream) {
   const auto is_unproven = [](const channel& each) { return !each.is_dialed && !each.has_hello; };
-  auto excess = std::ranges::count_if(channels_, is_unproven, [](auto& each) -> auto& { return each.second; }) - max_unproven;
+  auto excess = std::ranges::count_if(channels_, is_unproven,
+                                      [](auto& each) -> auto& { return each.second; }) -
+                max_unproven;
   end_if([&](std::uint64_t, const channel& each) { return is_unproven(each) && excess-- >= 0; });
   add(machine_.on_accepted(), std::move(stream), /*dials=*/false);
 }
@@ -79,7 +87,8 @@ void channels::close(std::uint64_t id) {
   const auto ended = channels_.extract(id);
   if (!ended) return;
   // Closing the socket is not enough while a child process that has yet to call exec() has it too.
-  if (ended.mapped().watched != 0) ::epoll_ctl(epoll_.number, EPOLL_CTL_DEL, ended.mapped().stream->descriptor(), nullptr);
+  if (ended.mapped().watched != 0)
+    ::epoll_ctl(epoll_.number, EPOLL_CTL_DEL, ended.mapped().stream->descriptor(), nullptr);
   ended.mapped().stream->close();
 }
 
@@ -113,7 +122,8 @@ bool channels::read(std::uint64_t id, channel& from) {
   });
   from.is_readable = from.watched == 0;
   if (size.value_or(0) == 0) return size.has_value();
-  if (size == from.read_size && from.has_hello) from.read_size = std::min(4 * from.read_size, max_read);
+  if (size == from.read_size && from.has_hello)
+    from.read_size = std::min(4 * from.read_size, max_read);
 
   std::span<char> rest(input);
   while (const auto frame = from.frames.receive(rest)) {
@@ -142,7 +152,8 @@ bool channels::write(std::uint64_t id, channel& to) {
   }
   ::epoll_event wanted{.events = EPOLLIN | (output.empty() ? 0U : EPOLLOUT), .data = {.u64 = id}};
   if (socket < 0 || wanted.events == to.watched) return true;
-  const int operation = std::exchange(to.watched, std::uint32_t{wanted.events}) == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
+  const int operation =
+      std::exchange(to.watched, std::uint32_t{wanted.events}) == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
   return ::epoll_ctl(epoll_.number, operation, socket, &wanted) == 0;
 }
 
@@ -152,8 +163,10 @@ void channels::check_keys() {
 
 void channels::wait(milliseconds timeout) {
   std::array<::epoll_event, 64> events;
-  const int count = ::epoll_wait(epoll_.number, events.data(), events.size(), static_cast<int>(timeout.count()));
-  for (const ::epoll_event& each : std::span(events).first(static_cast<std::size_t>(std::max(count, 0)))) {
+  const int count =
+      ::epoll_wait(epoll_.number, events.data(), events.size(), static_cast<int>(timeout.count()));
+  for (const ::epoll_event& each :
+       std::span(events).first(static_cast<std::size_t>(std::max(count, 0)))) {
     const auto found = channels_.find(std::uint64_t{each.data.u64});
     if (found != channels_.end() && each.events != EPOLLOUT) found->second.is_readable = true;
   }

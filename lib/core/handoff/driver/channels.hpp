@@ -1,4 +1,5 @@
-// The connections of a handoff's links: a secure channel on each lent stream, and one epoll for all.
+// The connections of a handoff's links: a secure channel on each lent stream, and one epoll for
+// all.
 #pragma once
 
 #include <chrono>
@@ -53,7 +54,8 @@ class channels {
   };
 
   struct channel {
-    channel(std::shared_ptr<net::lent_stream> lent, const std::shared_ptr<const keyring>& keys, bool dials);
+    channel(std::shared_ptr<net::lent_stream> lent, const std::shared_ptr<const keyring>& keys,
+            bool dials);
 
     const std::shared_ptr<net::lent_stream> stream;
     wire::secure_channel frames;

@@ -1,5 +1,5 @@
-// Drives a handoff's state machine and its connections on one thread. It uses neither the listeners'
-// thread nor the callbacks', which the application may block.
+// Drives a handoff's state machine and its connections on one thread. It uses neither the
+// listeners' thread nor the callbacks', which the application may block.
 #include <array>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/handoff_map.hpp>
@@ -25,8 +25,9 @@ instant steady_now() {
 limits limits_for(const protocol_options& gossip) {
   const milliseconds until_failure =
       std::max(gossip.tolerated_outage, gossip.suspicion_multiplier * gossip.probe_interval);
-  return {.pause = std::max(until_failure * 3 / 4, milliseconds(200)),
-          .round = std::clamp<milliseconds>(until_failure / 2, milliseconds(100), milliseconds(2000))};
+  return {
+      .pause = std::max(until_failure * 3 / 4, milliseconds(200)),
+      .round = std::clamp<milliseconds>(until_failure / 2, milliseconds(100), milliseconds(2000))};
 }
 
 class handoff_driver final : public driver,
@@ -53,7 +54,8 @@ class handoff_driver final : public driver,
     host_.report(component_report{});
     host_.mailbox()->interrupt_with([this] { channels_.interrupt(); });
     objects_->wake = std::bind_front(&base::mailbox::wake, host_.mailbox());
-    objects_->report = [to = reporter_](const char* function, std::string_view key, std::string_view what) {
+    objects_->report = [to = reporter_](const char* function, std::string_view key,
+                                        std::string_view what) {
       const bool is_save = std::string_view(function) == "save";
       to->log({is_save ? notice::cause::unsaved : notice::cause::exception, 1, std::string(key),
                (is_save ? "" : std::string(function) + ": ") + std::string(what)},
@@ -115,7 +117,8 @@ class handoff_driver final : public driver,
 
   bool on_stream(std::uint64_t tag, const std::shared_ptr<net::lent_stream>& accepted) override {
     if (tag != machine_.tag()) return false;
-    host_.mailbox()->post([this, accepted] { catch_up() ? channels_.add_accepted(accepted) : accepted->close(); });
+    host_.mailbox()->post(
+        [this, accepted] { catch_up() ? channels_.add_accepted(accepted) : accepted->close(); });
     return true;
   }
 
@@ -133,7 +136,8 @@ class handoff_driver final : public driver,
     });
   }
 
-  // The map's thread. The callbacks of resume() and of the commits may destroy the map, and then the cluster.
+  // The map's thread. The callbacks of resume() and of the commits may destroy the map, and then
+  // the cluster.
 
   base::time_point advance() {
     objects_->driver_thread = std::this_thread::get_id();
@@ -142,7 +146,8 @@ class handoff_driver final : public driver,
     complete_commits();
     objects_->resume();
     if (host_.mailbox()->is_closed()) return base::never;
-    const instant deadline = is_running ? std::min(machine_.next_deadline(), report_due_) : instant::max();
+    const instant deadline =
+        is_running ? std::min(machine_.next_deadline(), report_due_) : instant::max();
     channels_.wait(std::clamp(deadline - steady_now(), milliseconds(0), milliseconds(60'000)));
     return {};
   }
@@ -199,7 +204,8 @@ class handoff_driver final : public driver,
     is_report_outdated_ = true;
     reporter_->observe(ring, self.name);
     const auto entry_for = [](const member& each) {
-      return view::member{each.epoch, each.incarnation, each.phase, each.state == member_state::suspect, each.zone};
+      return view::member{each.epoch, each.incarnation, each.phase,
+                          each.state == member_state::suspect, each.zone};
     };
     view next{.self = entry_for(self),
               .is_isolated = current.connectivity == connectivity::isolated,
@@ -230,7 +236,8 @@ class handoff_driver final : public driver,
   }
 
   void carry_out(link_action action) {
-    if (action.what == link_action::verb::send) return channels_.send(action.link, std::move(action.bytes));
+    if (action.what == link_action::verb::send)
+      return channels_.send(action.link, std::move(action.bytes));
     if (action.what == link_action::verb::close) return channels_.close(action.link);
     // The machine learns that a peer has gone before it gets here, and has closed that link again.
     if (const member* const peer = members_.find(action.bytes))
@@ -262,14 +269,16 @@ class handoff_driver final : public driver,
 
   /// A report takes time for each segment, so it is made only as often as somebody may wait for it.
   std::optional<component_report> make_report() {
-    const milliseconds interval = was_settled_ ? milliseconds(250) : milliseconds(objects_->gates.size() / 2048 + 1);
+    const milliseconds interval =
+        was_settled_ ? milliseconds(250) : milliseconds(objects_->gates.size() / 2048 + 1);
     if (!std::exchange(is_report_outdated_, false) && now_ < reported_at_ + interval) {
       if (!was_settled_) report_due_ = reported_at_ + interval;
       return std::nullopt;
     }
     channels_.check_keys();
     const progress state = machine_.status();
-    was_settled_ = state.is_settled && state.unprotected_segments == 0 && phase_ != member_phase::draining;
+    was_settled_ =
+        state.is_settled && state.unprotected_segments == 0 && phase_ != member_phase::draining;
     reported_at_ = now_;
     report_due_ = instant::max();
     return reporter_->summarize(state, phase_, now_);

@@ -1,10 +1,12 @@
 // What a handoff_map tells people: its log lines, its metrics, and its part of `lifering status`.
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <lifering/handoff_map.hpp>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -20,7 +22,11 @@ namespace lifering::handoff_detail {
 class reporter {
  public:
   reporter(const handoff_map_options& options, const segment_store& objects, base::logger log)
-      : name_(options.name), capacity_(options.capacity), objects_(objects), log_(std::move(log)) {}
+      : name_(options.name),
+        capacity_(options.capacity),
+        has_backups_(options.backups > 0),
+        objects_(objects),
+        log_(std::move(log)) {}
 
   void log(const notice& event, instant now);
   /// Notes how our share of the keys would grow if the largest other member stopped.
@@ -39,6 +45,7 @@ class reporter {
 
   const std::string name_;
   const std::size_t capacity_;
+  const bool has_backups_;
   const segment_store& objects_;
 
   mutable base::mutex mutex_;
@@ -48,6 +55,11 @@ class reporter {
   counters counts_ LIFERING_GUARDED_BY(mutex_);
   progress state_ LIFERING_GUARDED_BY(mutex_);
   double growth_ LIFERING_GUARDED_BY(mutex_) = 1;
+  bool is_on_ring_ LIFERING_GUARDED_BY(mutex_) = false;
+  /// Until then, a segment may begin empty because the cluster is new.
+  bool has_served_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::optional<std::chrono::steady_clock::time_point> lost_at_ LIFERING_GUARDED_BY(mutex_);
+  std::uint64_t lost_segments_ LIFERING_GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace lifering::handoff_detail

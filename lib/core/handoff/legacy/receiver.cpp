@@ -75,8 +75,7 @@ bool legacy_receiver::has_room_for(std::uint64_t size) const {
     in_use += each.size;
   constexpr std::size_t max_in_transit = 64 << 20;
   const std::size_t largest = context_.bounds.segment / 2 * 3 + max_in_transit;
-  return size > 0 && size <= largest &&
-         (in_use == 0 || in_use + size <= max_in_transit);
+  return size > 0 && size <= largest && (in_use == 0 || in_use + size <= max_in_transit);
 }
 
 void legacy_receiver::decide(session& from) {
@@ -96,7 +95,8 @@ void legacy_receiver::decide(session& from) {
 }
 
 /// Gives the objects a history in which they were all born just now.
-copy legacy_receiver::convert(pb::Transfer::Segment& arrived, const session& from, std::uint32_t side) {
+copy legacy_receiver::convert(pb::Transfer::Segment& arrived, const session& from,
+                              std::uint32_t side) {
   const slot& at = held_[arrived.number()];
   copy token{{.term = context_.random_id(),
               .created_at = from.clock.local(arrived.created_at(), context_.now),

@@ -1,5 +1,5 @@
-// Responds to the offers and chunks of version 0.2. It accepts a transfer only if this member owns all of
-// its segments, and gives a repeated chunk the same verdict.
+// Responds to the offers and chunks of version 0.2. It accepts a transfer only if this member owns
+// all of its segments, and gives a repeated chunk the same verdict.
 #pragma once
 
 #include <cstddef>
@@ -38,7 +38,9 @@ class legacy_receiver {
   bool has_room_for(std::uint64_t size) const;
   void decide(session& from);
   copy convert(pb::Transfer::Segment& arrived, const session& from, std::uint32_t side);
-  bool owns(std::uint32_t segment) const { return segment < held_.size() && held_[segment].is_owned; }
+  bool owns(std::uint32_t segment) const {
+    return segment < held_.size() && held_[segment].is_owned;
+  }
   pb::Receipt with_urgent(pb::Receipt receipt) const;
 
   context& context_;

@@ -22,7 +22,8 @@ void legacy_sender::advance() {
     return !to.transfer && to.pending_call == 0 && !has_queue(peer);
   });
   for (const auto& [peer, waiting] : mover_.queues()) {
-    if (has_queue(peer) && abilities_.need(peer).can == link::ability::legacy) routes_.try_emplace(peer);
+    if (has_queue(peer) && abilities_.need(peer).can == link::ability::legacy)
+      routes_.try_emplace(peer);
   }
   auto next = routes_.upper_bound(last_called_);
   for (std::size_t left = routes_.size(); left > 0 && calls_ < max_calls; --left, ++next) {
@@ -154,7 +155,8 @@ std::size_t legacy_sender::end_transfer(route& to, bool was_refused) {
   return transfer->objects;
 }
 
-void legacy_sender::give_up(const std::string& peer, route& to, bool drops_queue, const char* reason) {
+void legacy_sender::give_up(const std::string& peer, route& to, bool drops_queue,
+                            const char* reason) {
   context_.note_loss({notice::cause::undelivered, end_transfer(to, false), peer, reason});
   if (drops_queue && has_queue(peer)) mover_.abandon(peer, /*keeps=*/false, reason);
   to.ticket = 0;

@@ -31,7 +31,8 @@ class legacy_sender {
   /// Leaves most of the member's 128 queries to others.
   static constexpr std::size_t max_calls = 16;
   static constexpr milliseconds call_timeout{3000};
-  static constexpr std::size_t transfer_size = 256 << 10;  ///< A larger one gets no further segment.
+  static constexpr std::size_t transfer_size = 256
+                                               << 10;  ///< A larger one gets no further segment.
   static constexpr std::size_t max_chunk = 1'040'000;
   static constexpr std::size_t max_in_transit = 64 << 20;
 
@@ -44,7 +45,8 @@ class legacy_sender {
   };
 
   struct route {
-    std::size_t chunk_size = max_chunk;  ///< Shrinks after a timeout, so that a slow link makes progress.
+    std::size_t chunk_size =
+        max_chunk;  ///< Shrinks after a timeout, so that a slow link makes progress.
     std::uint64_t ticket = 0;
     std::uint64_t pending_call = 0;
     instant responded_at{};

@@ -50,7 +50,8 @@ void audit::on_reply(const link& from, const pb::Reply& reply) {
   for (const pb::Reply::Mark& each : reply.redundant()) {
     if (each.segment() >= held_.size()) continue;
     const slot& at = held_[each.segment()];
-    if (at.has_backup() && !at.live && at.revision == each.number()) held_.drop_stored(each.segment());
+    if (at.has_backup() && !at.live && at.revision == each.number())
+      held_.drop_stored(each.segment());
   }
   for (const std::uint32_t segment : reply.wanted()) {
     if (segment >= held_.size() || context_.cluster.owner_of(segment) != from.name) continue;

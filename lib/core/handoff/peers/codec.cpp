@@ -72,7 +72,8 @@ history decode(const pb::Copy& in, const peer_clock& sender, instant now) {
                .lost_at = sender.local(in.lost_at(), now),
                .side = in.side(),
                .is_doubted = in.is_doubted()};
-  for (int at = 0; at + 3 <= in.erasures_size() && past.erasures.size() < past.max_erasures; at += 3)
+  for (int at = 0; at + 3 <= in.erasures_size() && past.erasures.size() < past.max_erasures;
+       at += 3)
     past.erasures.push_back({in.erasures(at), {in.erasures(at + 1), in.erasures(at + 2)}});
   return past;
 }
@@ -80,10 +81,12 @@ history decode(const pb::Copy& in, const peer_clock& sender, instant now) {
 change decode(pb::Object& in, const peer_clock& sender, instant now) {
   const dot changed{in.term(), valid_stamp(in.stamp())};
   const dot born = in.born_stamp() != 0 ? dot{in.born_term(), in.born_stamp()} : changed;
-  return {.key = std::move(*in.mutable_key()),
-          .object = record{{born, changed}, sender.local(in.used_at(), now), std::move(*in.mutable_value())},
-          .modifies = true,
-          .at = changed};
+  return {
+      .key = std::move(*in.mutable_key()),
+      .object =
+          record{{born, changed}, sender.local(in.used_at(), now), std::move(*in.mutable_value())},
+      .modifies = true,
+      .at = changed};
 }
 
 change decode(pb::Change& in, const peer_clock& sender, instant now) {

@@ -67,8 +67,8 @@ void intake::on_frame(std::uint64_t id, std::string_view bytes) {
 /// Returns false if the item is invalid.
 bool intake::handle(std::uint64_t id, session& from, pb::Batch::Item& item) {
   using kind = pb::Batch::Item;
-  const std::uint32_t segment = std::max({item.copy().segment(), item.change().segment(),
-                                          item.detached(), item.question().segment()});
+  const std::uint32_t segment = std::max(
+      {item.copy().segment(), item.change().segment(), item.detached(), item.question().segment()});
   if (segment >= held_.size()) return false;
   switch (item.kind_case()) {
     case kind::kObject:

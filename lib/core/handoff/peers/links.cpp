@@ -24,7 +24,8 @@ void links::observe() {
   for (auto each = links_.begin(); each != links_.end();) {
     link& to = each->second;
     const auto peer = context_.cluster.peers.find(to.name);
-    if (peer == context_.cluster.peers.end() || process_of(to.name, peer->second.epoch) != to.process) {
+    if (peer == context_.cluster.peers.end() ||
+        process_of(to.name, peer->second.epoch) != to.process) {
       close(to);
       each = links_.erase(each);
       continue;
@@ -124,7 +125,8 @@ void links::end_connection(link& to) {
 // Inputs.
 
 void links::on_result(std::uint64_t id, const query_result& result) {
-  const auto found = std::ranges::find(links_, id, [](const auto& each) { return each.second.query; });
+  const auto found =
+      std::ranges::find(links_, id, [](const auto& each) { return each.second.query; });
   if (found == links_.end()) return;
   link& to = found->second;
   to.query = 0;
@@ -204,7 +206,8 @@ void links::advance() {
 }
 
 void links::maintain(link& to) {
-  const milliseconds silence = to.awaited_since ? context_.time_since(*to.awaited_since) : milliseconds(0);
+  const milliseconds silence =
+      to.awaited_since ? context_.time_since(*to.awaited_since) : milliseconds(0);
   if (std::exchange(to.is_silent, silence >= context_.bounds.pause) != to.is_silent)
     observer_.on_link_change();
   if (to.id != 0) {
@@ -215,21 +218,24 @@ void links::maintain(link& to) {
     const bool is_stuck =
         to.is_silent && !to.in_flight.empty() &&
         std::min(silence, context_.time_since(to.in_flight.front().at)) >=
-            (std::ranges::any_of(to.in_flight, has_token) ? max_silence : 2 * context_.bounds.pause);
+            (std::ranges::any_of(to.in_flight, has_token) ? max_silence
+                                                          : 2 * context_.bounds.pause);
     if (is_stuck || (!is_wanted(to) && to.backlog == 0)) return close(to);
     if (to.open.items_size() > 0 || context_.now >= to.sent_at + heartbeat) flush(to);
     return;
   }
   if (!is_wanted(to)) return to.awaited_since.reset();
   if (to.query != 0 || context_.now < to.next_attempt_at) return;
-  if (std::ranges::count_if(links_, [](auto& each) { return each.second.query != 0; }) >= max_queries) {
+  if (std::ranges::count_if(links_, [](auto& each) { return each.second.query != 0; }) >=
+      max_queries) {
     to.next_attempt_at = context_.now + retry_delay;
     return;
   }
   pb::Poll poll;
   poll.set_has_links(true);
   to.incarnation = context_.cluster.peers.at(to.name).incarnation;
-  to.query = context_.send(topic::survey, {to.name}, poll.SerializeAsString(), context_.bounds.round);
+  to.query =
+      context_.send(topic::survey, {to.name}, poll.SerializeAsString(), context_.bounds.round);
   if (!to.awaited_since) to.awaited_since = context_.now;
 }
 

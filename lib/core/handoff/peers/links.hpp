@@ -25,7 +25,8 @@ struct receipt {
 
   subject what;
   std::uint32_t segment;
-  std::uint64_t number;  ///< The backup's generation, the token's transit, or the evidence's revision.
+  std::uint64_t
+      number;  ///< The backup's generation, the token's transit, or the evidence's revision.
   std::uint64_t amount;  ///< The backup's last stamp, or the token's objects.
 };
 
@@ -72,7 +73,8 @@ class links {
  public:
   class observer {
    public:
-    virtual void on_reply(link& from, const pb::Reply& reply, const std::vector<receipt>& proven) = 0;
+    virtual void on_reply(link& from, const pb::Reply& reply,
+                          const std::vector<receipt>& proven) = 0;
     /// The peer may or may not have received what these stand for.
     virtual void on_down(const link& from, const std::vector<receipt>& unproven) = 0;
     /// A link's ability, or whether it is up or silent, has changed.

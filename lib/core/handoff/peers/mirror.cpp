@@ -68,7 +68,8 @@ link* mirror::plan(std::uint32_t segment) {
   }
   // The changes of a copy that may have been replaced must not count as confirmed.
   const bool is_trusted = at.live->belief <= trust::unsure;
-  return chosen != bound.keeper && chosen != nullptr && chosen->is_up && is_trusted ? chosen : nullptr;
+  return chosen != bound.keeper && chosen != nullptr && chosen->is_up && is_trusted ? chosen
+                                                                                    : nullptr;
 }
 
 void mirror::list(std::uint32_t segment) {
@@ -122,14 +123,16 @@ bool mirror::begin_generation(std::uint32_t segment, link& to) {
   std::optional<copy> content =
       bound.needs_objects ? held_.snapshot(segment) : copy{held_.follow(segment)};
   if (!content) return false;
-  const auto role = std::exchange(bound.needs_objects, false) ? pb::Copy::BACKUP : pb::Copy::RENEWAL;
+  const auto role =
+      std::exchange(bound.needs_objects, false) ? pb::Copy::BACKUP : pb::Copy::RENEWAL;
   end_generation(segment, /*tells_keeper=*/true);
   bound.keeper = &to;
   bound.generation = ++context_.last_id;
   pb::Copy& last = links_.add(to, segment, role, *content);
   last.set_generation(bound.generation);
   last.set_owner(std::string(context_.cluster.owner_of(segment)));
-  links::expect(to, {receipt::subject::backup, segment, bound.generation, content->past.clock.last_stamp()});
+  links::expect(
+      to, {receipt::subject::backup, segment, bound.generation, content->past.clock.last_stamp()});
   return true;
 }
 
@@ -161,7 +164,8 @@ void mirror::on_replaced(std::uint32_t segment, bool has_lost_changes) {
   list(segment);
 }
 
-void mirror::on_reply(const link& from, const pb::Reply& reply, const std::vector<receipt>& proven) {
+void mirror::on_reply(const link& from, const pb::Reply& reply,
+                      const std::vector<receipt>& proven) {
   const auto is_current = [&](std::uint32_t segment, std::uint64_t generation) {
     return segment < ties_.size() && ties_[segment].keeper == &from &&
            ties_[segment].generation == generation;

@@ -52,6 +52,8 @@ void mover::advance() {
     if (held_[segment].holds() || held_[segment].has_backup())
       queues_[std::string(owner)].segments.push_back(segment);
   }
+  // A pause can outlast the ring that it was for, and then its member.
+  std::erase_if(queues_, [this](const auto& each) { return !context_.cluster.peers.contains(each.first); });
   for (auto& [owner, waiting] : queues_) {
     link& to = links_.need(owner);
     // That owner serves its keys without our objects, so they must never be used again.
@@ -78,7 +80,8 @@ instant mover::next_deadline() const {
 
 bool mover::is_cut_off_from(std::string_view owner) const {
   const link* const to = links_.find(owner);
-  return to != nullptr && to->awaited_since && context_.time_since(*to->awaited_since) >= max_silence;
+  return to != nullptr && to->awaited_since &&
+         context_.time_since(*to->awaited_since) >= max_silence;
 }
 
 void mover::send(std::uint32_t segment, link& to) {
@@ -119,7 +122,8 @@ void mover::on_down(const std::vector<receipt>& unproven) {
 void mover::end_transit(const receipt& sent, bool was_refused, bool was_accepted) {
   --in_transit_;
   if (was_accepted) context_.counts.sent += sent.amount;
-  if (held_.end_transit(sent.segment, sent.number, was_refused) && was_accepted && !context_.has_backups)
+  if (held_.end_transit(sent.segment, sent.number, was_refused) && was_accepted &&
+      !context_.has_backups)
     held_.drop_stored(sent.segment);
 }
 

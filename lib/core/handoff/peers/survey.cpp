@@ -8,7 +8,8 @@
 namespace lifering::handoff_detail {
 namespace {
 
-/// A poll about this many segments normally fits into one datagram, and its report into the smallest.
+/// A poll about this many segments normally fits into one datagram, and its report into the
+/// smallest.
 constexpr std::size_t segments_per_round = 640;
 constexpr std::size_t max_rounds = 8;
 constexpr std::size_t max_partners = 12;
@@ -42,7 +43,8 @@ void survey::observe(const roster::news& news) {
   if (std::exchange(view_checksum_, checksum) != checksum) version_ = ++context_.last_id;
 
   const view::member before = std::exchange(self_, cluster.self);
-  const bool has_new_record = before.phase != self_.phase || before.incarnation != self_.incarnation;
+  const bool has_new_record =
+      before.phase != self_.phase || before.incarnation != self_.incarnation;
   if (has_new_record) has_no_senders_ = false;
   if (news.has_failure) failure_at_ = context_.now;
   // A member that has gone may have passed a segment on since it reported.
@@ -78,7 +80,8 @@ void survey::hurry() {
 
 // Reporting.
 
-finding survey::find(std::uint32_t segment, const std::string& requester, const pb::Poll& poll) const {
+finding survey::find(std::uint32_t segment, const std::string& requester,
+                     const pb::Poll& poll) const {
   const slot& at = held_[segment];
   const std::string_view owner = context_.cluster.owner_of(segment);
   if (owner != requester) return finding::unsettled;
@@ -87,7 +90,8 @@ finding survey::find(std::uint32_t segment, const std::string& requester, const 
       at.given_to != 0 && at.given_to != poll.process() && !roster_.has_failed(at.given_to);
   if (may_be_elsewhere && context_.now <= at.given_at + milliseconds(poll.window()))
     return finding::unsettled;
-  const bool is_news = at.has_backup() && at.feeder != poll.process() && at.shown_to != poll.process();
+  const bool is_news =
+      at.has_backup() && at.feeder != poll.process() && at.shown_to != poll.process();
   return is_news && !mover_.is_cut_off_from(owner) ? finding::backup : finding::nothing;
 }
 
@@ -112,12 +116,14 @@ void survey::add_findings(const std::string& from, const pb::Poll& poll, pb::Rep
     const auto segment = static_cast<std::uint32_t>(number);
     finding found = find(segment, from, poll);
     if (found == finding::backup && step % 2 != 0) mover_.show(segment);
-    if (const process_id partner = partner_for(segment); partner != 0 && partner != poll.process()) {
+    if (const process_id partner = partner_for(segment);
+        partner != 0 && partner != poll.process()) {
       if (partners.size() < max_partners) partners.insert(partner);
       if (!partners.contains(partner)) found = std::max(found, finding::unsettled);
     }
     if (index % 4 == 0) findings += '\0';
-    findings.back() = static_cast<char>(findings.back() | std::to_underlying(found) << (index++ % 4 * 2));
+    findings.back() =
+        static_cast<char>(findings.back() | std::to_underlying(found) << (index++ % 4 * 2));
   }
   report.mutable_partners()->Add(partners.begin(), partners.end());
 }
@@ -217,12 +223,14 @@ void survey::begin_rounds() {
   for (round& each : planned) {
     pb::Poll poll = own_poll();
     for (std::uint32_t previous = 0; const std::uint32_t segment : each.segments)
-      poll.add_segments(2 * (segment - std::exchange(previous, segment)) + held_[segment].wants_backups);
+      poll.add_segments(2 * (segment - std::exchange(previous, segment)) +
+                        held_[segment].wants_backups);
     if (peers.empty()) {
       end_round(each, {});
     } else {
-      rounds_.emplace(context_.send(topic::survey, peers, poll.SerializeAsString(), context_.bounds.round),
-                      std::move(each));
+      rounds_.emplace(
+          context_.send(topic::survey, peers, poll.SerializeAsString(), context_.bounds.round),
+          std::move(each));
     }
   }
 }
@@ -244,7 +252,8 @@ void survey::on_result(std::uint64_t id, const query_result& result) {
 bool survey::has_asked_all(const report_map& reports, const query_result& result) const {
   const auto has_responded = [&](process_id process) {
     const std::string* const name = roster_.name_of(process);
-    return name != nullptr && (reports.contains(*name) || std::ranges::contains(result.declined, *name));
+    return name != nullptr &&
+           (reports.contains(*name) || std::ranges::contains(result.declined, *name));
   };
   return std::ranges::all_of(reports, [&](const auto& each) {
     return std::ranges::all_of(each.second.partners(), has_responded);
@@ -265,7 +274,8 @@ std::vector<finding> survey::combine(const round& ended, const report_map& repor
     for (std::size_t index = 0; report.tag() != 0 && index < all.size(); ++index)
       all[index] = std::max(all[index], finding_in(report, index));
   }
-  if (std::ranges::all_of(reports, [](const auto& each) { return each.second.tag() != 0; })) return all;
+  if (std::ranges::all_of(reports, [](const auto& each) { return each.second.tag() != 0; }))
+    return all;
 
   const bool is_usable = has_one_view && !has_too_many;
   const bool is_unchanged = is_usable && legacy_ && legacy_->versions == found.versions;
@@ -281,7 +291,8 @@ std::vector<finding> survey::combine(const round& ended, const report_map& repor
 }
 
 void survey::end_round(const round& ended, const query_result& result) {
-  next_round_at_ = context_.now + (awaits_senders() ? std::min(interval_, 2 * retry_delay) : interval_);
+  next_round_at_ =
+      context_.now + (awaits_senders() ? std::min(interval_, 2 * retry_delay) : interval_);
   report_map reports;
   bool is_complete = result.unresponsive.empty();
   for (const auto& [name, bytes] : result.responses)
@@ -292,30 +303,34 @@ void survey::end_round(const round& ended, const query_result& result) {
   has_no_senders_ |= awaits_senders() && is_complete && !held_.has_segments(context_.self) &&
                      is_true_of_all([](const pb::Report& each) { return !each.may_send(); });
 
-  const bool is_in_time = ended.began >= context_.resumed_at && context_.now <= ended.began + context_.bounds.round;
+  const bool is_in_time =
+      ended.began >= context_.resumed_at && context_.now <= ended.began + context_.bounds.round;
   const bool is_valid = is_complete && is_in_time && has_asked_all(reports, result);
-  const bool has_equal_views = is_true_of_all([this](auto& each) { return each.view() == view_checksum_; });
+  const bool has_equal_views =
+      is_true_of_all([this](auto& each) { return each.view() == view_checksum_; });
   const std::vector<finding> all = combine(ended, reports);
   const std::size_t awaited_before = held_.awaited();
   for (std::size_t index = 0; index < all.size(); ++index) {
     const std::uint32_t segment = ended.segments[index];
     const slot& at = held_[segment];
     if (at.wait == 0 || at.wait > ended.id) continue;
-    const bool has_open_question =
-        !is_valid || (at.given_to != 0 && at.given_at >= ended.began && roster_.name_of(at.given_to) != nullptr);
-    const finding least = at.transit != 0    ? finding::held
+    const bool has_open_question = !is_valid || (at.given_to != 0 && at.given_at >= ended.began &&
+                                                 roster_.name_of(at.given_to) != nullptr);
+    const finding least = at.transit != 0     ? finding::held
                           : has_open_question ? finding::unsettled
                                               : finding::nothing;
     decide(segment, std::max(all[index], least), has_equal_views);
   }
-  if (held_.awaited() < awaited_before) next_round_at_ = context_.now;  // Others may not have been asked.
+  if (held_.awaited() < awaited_before)
+    next_round_at_ = context_.now;  // Others may not have been asked.
 }
 
 void survey::decide(std::uint32_t segment, finding found, bool has_equal_views) {
   slot& at = held_[segment];
   if (found == finding::held || found == finding::backup) at.waiting_since = context_.now;
   const milliseconds waited = context_.time_since(at.waiting_since);
-  if (found == finding::backup && !std::exchange(at.wants_backups, true)) next_round_at_ = context_.now;
+  if (found == finding::backup && !std::exchange(at.wants_backups, true))
+    next_round_at_ = context_.now;
   at.wants_backups |= waited >= max_silence / 2;
   // During a heal, the other side's holder may not have returned yet.
   const bool awaits_returns =

@@ -116,7 +116,8 @@ struct counters {
   std::uint64_t segments_promoted = 0;
 };
 
-/// Converts the times of one peer. The result is never too early, so no loss seems older than it is.
+/// Converts the times of one peer. The result is never too early, so no loss seems older than it
+/// is.
 class peer_clock {
  public:
   void observe(std::int64_t sent_at, instant now);

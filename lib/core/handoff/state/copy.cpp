@@ -17,7 +17,8 @@ class party {
       : own_(own),
         other_(other),
         has_confirmed_(own.clock.has_confirmed_beyond(other.clock)),
-        is_younger_(own.created_at > other.created_at && !own.clock.shares_term_with(other.clock)) {}
+        is_younger_(own.created_at > other.created_at && !own.clock.shares_term_with(other.clock)) {
+  }
 
   bool has_seen(const record& theirs) const { return own_.clock.covers(theirs.dots.changed); }
   bool has_seen_birth(const record& theirs) const { return own_.clock.covers(theirs.dots.born); }
@@ -25,7 +26,7 @@ class party {
 
   /// `own` is this copy's object of that key, or null.
   fate judge(const std::string& key, const record& theirs, const record* own,
-                  const party& other) const {
+             const party& other) const {
     if (own != nullptr && own->dots.born == theirs.dots.born) return fate::untouched;
     const auto removes = [&](dot at) {
       const bool yields = other.has_confirmed_ && !has_seen(theirs) && !own_.clock.is_confirmed(at);
@@ -91,8 +92,8 @@ class merger {
   void resolve(const std::string& key, record& own, record& other, bool keeps_own) {
     record& kept = keeps_own ? own : other;
     const bool has_common_past = we_.has_seen_birth(other) || they_.has_seen_birth(own);
-    auto both = has_common_past ? std::nullopt
-                                : combine_(key, kept.bytes, (keeps_own ? other : own).bytes);
+    auto both =
+        has_common_past ? std::nullopt : combine_(key, kept.bytes, (keeps_own ? other : own).bytes);
     if (!both) return drop(/*is_ours=*/!keeps_own);
     result.has_conflict = true;
     kept.bytes = std::move(*both);
@@ -130,7 +131,8 @@ merge_result merge(copy& ours, copy&& theirs, std::uint64_t next_term, const com
     const auto other = theirs.objects.extract(key);
     record* const kept = choices.choose(key, &own, other ? &other.mapped() : nullptr);
     if (kept != nullptr && kept != &own) own = std::move(*kept);
-    if (kept == nullptr || std::pair(own.dots, own.used_at) != before) result.altered.push_back(key);
+    if (kept == nullptr || std::pair(own.dots, own.used_at) != before)
+      result.altered.push_back(key);
     each = kept != nullptr ? std::next(each) : ours.objects.erase(each);
   }
   while (!theirs.objects.empty()) {

@@ -13,7 +13,8 @@ auto* span_of(auto& spans, std::uint64_t term) {
 void forget_erasures(history& past, std::uint64_t horizon) {
   auto kept = past.erasures.begin();
   for (; kept != past.erasures.end(); ++kept) {
-    if (kept->at.stamp >= horizon && std::cmp_less_equal(past.erasures.end() - kept, history::max_erasures))
+    if (kept->at.stamp >= horizon &&
+        std::cmp_less_equal(past.erasures.end() - kept, history::max_erasures))
       break;
     if (kept->at.stamp > past.forgotten.stamp) past.forgotten = kept->at;
   }

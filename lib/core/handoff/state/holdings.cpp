@@ -104,10 +104,10 @@ void holdings::conclude(std::uint32_t segment) {
   if (at.live) return set_belief(segment, trust::sure);
   if (at.stored) return promote(segment);
   ++context_.counts.segments_created;
-  context_.note({roster_.has_seen_failure() ? notice::cause::no_copy : notice::cause::no_holder, 1});
-  begin_serving(segment, {.term = context_.random_id(),
-                          .created_at = context_.now,
-                          .lost_at = context_.now});
+  context_.note(
+      {roster_.has_seen_failure() ? notice::cause::no_copy : notice::cause::no_holder, 1});
+  begin_serving(
+      segment, {.term = context_.random_id(), .created_at = context_.now, .lost_at = context_.now});
   update(segment);
   observer_->on_replaced(segment, false);
 }
@@ -284,15 +284,17 @@ merge_result holdings::merge_into(copy& ours, copy&& theirs) {
 
 std::size_t holdings::receive(std::uint32_t segment, copy&& arrived, bool is_token) {
   slot& at = slots_[segment];
-  const auto covers = [&arrived](const history& past) { return past.clock.covers(arrived.past.clock); };
+  const auto covers = [&arrived](const history& past) {
+    return past.clock.covers(arrived.past.clock);
+  };
   if (!is_token && (at.live ? covers(follow(segment)) : at.stored && covers(at.stored->past)))
     return 0;
   detach(segment);
   touch(segment);
   if (at.stored && (at.is_token || !arrived.past.clock.covers(at.stored->past.clock))) {
     // Two tokens that have met have nothing further to doubt.
-    const bool is_doubted = at.is_token ? at.stored->past.is_doubted && !is_token
-                                        : arrived.past.is_doubted;
+    const bool is_doubted =
+        at.is_token ? at.stored->past.is_doubted && !is_token : arrived.past.is_doubted;
     merge_into(*at.stored, std::move(arrived));
     at.stored->past.is_doubted = is_doubted;
   } else {
@@ -329,7 +331,8 @@ std::size_t holdings::integrate(std::uint32_t segment) {
   } else if (std::optional<copy> ours = capture(segment, /*is_final=*/true)) {
     const merge_result merged = merge_into(*ours, std::move(*at.stored));
     const trust belief = at.live->belief;
-    has_lost_changes = merged.has_overridden_ours;
+    // What waits in a doubted copy was written beside the other copy's commits.
+    has_lost_changes = merged.has_overridden_ours || (at.is_token && belief > trust::unsure);
     begin_serving(segment, std::move(ours->past));
     at.live->belief = at.is_token ? std::min(belief, trust::unsure) : belief;
     if (at.is_token) at.live->met_at = context_.now;

@@ -58,8 +58,8 @@ struct slot {
   std::uint64_t generation = 0;
 
   std::uint64_t transit = 0;  ///< Not 0 while we await the verdict on a token that we have sent.
-  process_id given_to = 0;  ///< Who has last got the token from us,
-  instant given_at{};       ///< and when.
+  process_id given_to = 0;    ///< Who has last got the token from us,
+  instant given_at{};         ///< and when.
   /// Identifies the current wait of needs_survey(), and says when it began or last had a reason.
   std::uint64_t wait = 0;
   instant waiting_since{};
@@ -120,7 +120,8 @@ class holdings {
   const history& follow(std::uint32_t segment);
   /// The same with its objects. Returns nothing while one is locked, so call it again.
   std::optional<copy> snapshot(std::uint32_t segment);
-  /// Turns a live copy that we don't own into a token. Returns false while one of its keys is locked.
+  /// Turns a live copy that we don't own into a token. Returns false while one of its keys is
+  /// locked.
   bool seal(std::uint32_t segment);
   std::uint64_t begin_transit(std::uint32_t segment, process_id to);
   /// Unless the token was refused, we keep it as a backup. Returns whether that is the case.

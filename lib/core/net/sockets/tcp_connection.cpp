@@ -173,7 +173,8 @@ void tcp_connection::keep_alive() {
   ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPIDLE, &idle_seconds,
                sizeof idle_seconds);
   constexpr int retry_seconds = 3;
-  ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPINTVL, &retry_seconds, sizeof retry_seconds);
+  ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_KEEPINTVL, &retry_seconds,
+               sizeof retry_seconds);
 }
 
 std::uint64_t tcp_connection::path() const {

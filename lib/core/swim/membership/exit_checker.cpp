@@ -19,9 +19,11 @@ void exit_checker::begin(member_index id, std::optional<update> report) {
   const auto is_same = [&](const check& each) { return shared_.find_epoch(*each.target) == id; };
   if (!shared_.running() || std::ranges::any_of(checks_, is_same)) return;
   const base::duration timeout = shared_.ping_timeout(id);
-  // A dying process closes its sockets one by one, so the watcher's first ping may still be received.
-  const base::duration first_pause =
-      report ? timeout : std::chrono::microseconds(std::max<std::uint32_t>(500, 2 * shared_.table.at(id).round_trip));
+  // A dying process closes its sockets one by one, so the watcher's first ping may still be
+  // received.
+  const base::duration first_pause = report ? timeout
+                                            : std::chrono::microseconds(std::max<std::uint32_t>(
+                                                  500, 2 * shared_.table.at(id).round_trip));
   checks_.push_back({.target = target,
                      .report = std::move(report),
                      .sequence = shared_.next_sequence(),
@@ -32,12 +34,14 @@ void exit_checker::begin(member_index id, std::optional<update> report) {
 }
 
 void exit_checker::try_ports(check& pending) {
-  // A host sends only a few ICMP errors at a time, and all peers ping it together. So they connect too.
+  // A host sends only a few ICMP errors at a time, and all peers ping it together. So they connect
+  // too.
   if (!pending.is_udp_closed) shared_.send_ping(*pending.target, pending.sequence);
   if (pending.is_tcp_closed) return;
-  streams_.check_port(*pending.target, pending.sequence, [this, sequence = pending.sequence](const stream_outcome& outcome) {
-    on_stream_ended(sequence, outcome);
-  });
+  streams_.check_port(*pending.target, pending.sequence,
+                      [this, sequence = pending.sequence](const stream_outcome& outcome) {
+                        on_stream_ended(sequence, outcome);
+                      });
 }
 
 bool exit_checker::on_ack(std::uint64_t sequence) {
@@ -47,7 +51,8 @@ bool exit_checker::on_ack(std::uint64_t sequence) {
 }
 
 void exit_checker::on_port_closed(const endpoint& address) {
-  const auto found = std::ranges::find(checks_, address, [](const check& each) { return each.target->address; });
+  const auto found =
+      std::ranges::find(checks_, address, [](const check& each) { return each.target->address; });
   if (found == checks_.end()) return;
   found->is_udp_closed = true;
   if (is_proved(*found)) end(*found);
@@ -56,13 +61,15 @@ void exit_checker::on_port_closed(const endpoint& address) {
 void exit_checker::on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome) {
   check* const pending = find(sequence);
   if (pending == nullptr) return;
-  if (outcome.error == errc::unreachable && !outcome.connected && !outcome.had_no_route) pending->is_tcp_closed = true;
+  if (outcome.error == errc::unreachable && !outcome.connected && !outcome.had_no_route)
+    pending->is_tcp_closed = true;
   if (!outcome.error || is_proved(*pending)) end(*pending);
 }
 
 bool exit_checker::is_proved(const check& pending) const noexcept {
   if (detector_.is_behind_firewall()) return false;
-  if (pending.report || shared_.settings.has_only_streams) return pending.is_udp_closed || pending.is_tcp_closed;
+  if (pending.report || shared_.settings.has_only_streams)
+    return pending.is_udp_closed || pending.is_tcp_closed;
   return pending.is_udp_closed && pending.is_tcp_closed;
 }
 
@@ -71,7 +78,9 @@ void exit_checker::end(check& pending) {
   check ended = std::exchange(pending, checks_.back());
   checks_.pop_back();
   const member_index id = shared_.find_epoch(*ended.target);
-  if (!shared_.running() || !shared_.is_present(id) || shared_.address_of(id) != ended.target->address) return;
+  if (!shared_.running() || !shared_.is_present(id) ||
+      shared_.address_of(id) != ended.target->address)
+    return;
   const std::uint64_t known = shared_.table.at(id).incarnation;
   if (!ended.report && has_exited) {
     ++shared_.counters.exits_seen;
@@ -97,7 +106,8 @@ exit_checker::check* exit_checker::find(std::uint64_t sequence) noexcept {
 void exit_checker::advance() {
   for (std::size_t i = checks_.size(); i-- > 0;) {  // Backwards, since end() removes.
     check& pending = checks_[i];
-    if (pending.deadline <= shared_.now() || !shared_.is_present(shared_.find_epoch(*pending.target))) {
+    if (pending.deadline <= shared_.now() ||
+        !shared_.is_present(shared_.find_epoch(*pending.target))) {
       end(pending);
     } else if (pending.next_try <= shared_.now()) {
       pending.pause *= 2;

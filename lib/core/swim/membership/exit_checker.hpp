@@ -1,7 +1,7 @@
-// A member has *exited* if its watch was closed in order (see watcher.hpp), and both its ports are then
-// closed. Closed ports alone need a suspicion's timeout, because a firewall may reject packets for a
-// moment. The watcher declares the failure without that wait, and tells every peer. Each peer accepts the
-// report once it has found either port closed itself.
+// A member has *exited* if its watch was closed in order (see watcher.hpp), and both its ports are
+// then closed. Closed ports alone need a suspicion's timeout, because a firewall may reject packets
+// for a moment. The watcher declares the failure without that wait, and tells every peer. Each peer
+// accepts the report once it has found either port closed itself.
 //
 // Evidence: the scenarios watch-closed-beside-firewall and watcher-is-misled.
 #pragma once
@@ -16,7 +16,8 @@
 
 namespace lifering::swim {
 
-/// Checks the ports of members that seem to have exited. If a check is inconclusive, the usual rules apply.
+/// Checks the ports of members that seem to have exited. If a check is inconclusive, the usual
+/// rules apply.
 class exit_checker {
  public:
   exit_checker(shared_state& shared, failure_detector& detector, stream_handler& streams) noexcept

@@ -11,9 +11,11 @@ namespace lifering::swim {
 bool watcher::hold(stream_id stream, const packet& content, const classified_sender& peer) {
   const auto* const request = std::get_if<ping>(&content.body);
   if (request == nullptr || !request->is_watch || !is_enabled()) return false;
-  if (shared_.find_epoch(request->target, request->target_epoch) != shared_.self_index()) return false;
-  const bool is_predecessor = peer.state == sender_state::member && peer.index == shared_.predecessor() &&
-                              streams_.peer_of(stream).bytes == shared_.address_of(peer.index).bytes;
+  if (shared_.find_epoch(request->target, request->target_epoch) != shared_.self_index())
+    return false;
+  const bool is_predecessor =
+      peer.state == sender_state::member && peer.index == shared_.predecessor() &&
+      streams_.peer_of(stream).bytes == shared_.address_of(peer.index).bytes;
   if (!is_predecessor) return false;
   release();
   held_ = stream;
@@ -65,7 +67,8 @@ void watcher::advance() {
     next_look_ = next_try_;
     return;
   }
-  is_opening_ = streams_.watch(*target_, [this](const stream_outcome& outcome) { on_opened(outcome); });
+  is_opening_ =
+      streams_.watch(*target_, [this](const stream_outcome& outcome) { on_opened(outcome); });
   if (!is_opening_) retry_later();
 }
 
@@ -83,8 +86,9 @@ void watcher::on_opened(const stream_outcome& outcome) {
 }
 
 void watcher::retry_later() {
-  pause_ = std::clamp<base::duration>(2 * pause_, std::min<base::duration>(shared_.spread_time(), std::chrono::seconds(1)),
-                                      std::chrono::minutes(1));
+  pause_ = std::clamp<base::duration>(
+      2 * pause_, std::min<base::duration>(shared_.spread_time(), std::chrono::seconds(1)),
+      std::chrono::minutes(1));
   next_try_ = shared_.now() + pause_;
   next_look_ = std::min(next_look_, next_try_);
 }

@@ -1,11 +1,12 @@
-// A *watch* is an idle TCP connection to our successor, which its kernel closes in order when it exits.
-// It begins as a ping, and its holder keeps it open after the ack.
+// A *watch* is an idle TCP connection to our successor, which its kernel closes in order when it
+// exits. It begins as a ping, and its holder keeps it open after the ack.
 //
-// Nothing else may look like that close. A running holder sends a last frame first. A firewall at most
-// resets a connection, which is no evidence. A proxy would turn that reset into a close, so we keep a
-// watch only if both ends see the same addresses and ports.
+// Nothing else may look like that close. A running holder sends a last frame first. A firewall at
+// most resets a connection, which is no evidence. A proxy would turn that reset into a close, so we
+// keep a watch only if both ends see the same addresses and ports.
 //
-// Evidence: the scenarios crash-seen-by-watcher and leave-is-no-exit and firewall-resets and proxy-restarts.
+// Evidence: the scenarios crash-seen-by-watcher and leave-is-no-exit and firewall-resets and
+// proxy-restarts.
 #pragma once
 
 #include <cstdint>

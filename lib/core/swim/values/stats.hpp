@@ -53,7 +53,9 @@ struct stats {
       "Total number of times this member refuted a gossip message about its own state."};
   base::counter failures_declared{"failures_declared",
                                   "Total number of times this member declared a peer failed."};
-  base::counter exits_seen{"exits_seen", "Total number of crashes that this member detected first, by the close of its watch connection."};
+  base::counter exits_seen{"exits_seen",
+                           "Total number of crashes that this member detected first, by the close "
+                           "of its watch connection."};
   base::counter isolations{"isolations",
                            "Total number of times this member lost contact with all peers."};
   base::counter flap_dampings{"flap_dampings",

@@ -113,8 +113,7 @@ result<> secure_channel::begin_encryption(std::string_view peer_greeting) {
 std::optional<std::string_view> secure_channel::receive(std::span<char>& input) {
   if (!status_ || input.size() < frame_length_size) return std::nullopt;
   const std::uint64_t length = base::read_little_endian(input.first(frame_length_size));
-  if (length >
-      (awaited_ == awaited_frame::message ? protocol_.max_frame : max_handshake_frame))
+  if (length > (awaited_ == awaited_frame::message ? protocol_.max_frame : max_handshake_frame))
     status_ = wrong_protocol();
   if (!status_ || length > input.size() - frame_length_size) return std::nullopt;
   const auto frame = input.subspan(frame_length_size, static_cast<std::size_t>(length));

@@ -230,7 +230,7 @@ TEST_CASE(
     std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
     host.report({{.settled_in = member_phase::draining,
-                               .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
+                  .handoff_result = lifering::failure(errc::keys_lost, "lost")}});
     // On a busy machine our report may come too late. That attempt doesn't count.
     return is_waiting && wait_for_end(member).outcome.error() == errc::keys_lost ? 0s : 2s;
   }));

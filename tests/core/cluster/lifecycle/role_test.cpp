@@ -148,7 +148,8 @@ TEST_CASE("the members_unreplaced metric counts a crashed member only if it owne
   if (role == "observer") both.second.update({.weight = 0});
   REQUIRE(both.second.await_agreement(patience));
   both.second.stop();
-  REQUIRE(eventually([&] { return lifering::member_diagnostics(both.first).unreplaced().size() == 1; }));
+  REQUIRE(eventually(
+      [&] { return lifering::member_diagnostics(both.first).unreplaced().size() == 1; }));
   CHECK(lifering::member_diagnostics(both.first).missing().empty() == (role != "serving"));
   CHECK(stat(both.first, "members_unreplaced") == (role == "serving" ? 1 : 0));
   CHECK(stat(both.first, "members_failed") == 1);

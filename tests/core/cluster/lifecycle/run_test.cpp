@@ -1,7 +1,11 @@
 // cluster::run() without signals: its status, its health check, and misuse. The signals are tested
 // with real processes, in tests/programs/run_test.py.
 #include <atomic>
+#include <format>
 #include <future>
+#include <memory>
+#include <thread>
+#include <unordered_set>
 
 #include "cluster/facade_support.hpp"
 #include "internal/operator_commands.hpp"
@@ -52,6 +56,38 @@ TEST_CASE("run() returns 0 after a leave, and 2 with a log line after stop()", "
   leaves ? member.leave().or_throw() : member.stop();
   CHECK(run.status() == (leaves ? 0 : 2));
   CHECK(log.contains("status 2: the cluster object was stopped") == !leaves);
+}
+
+TEST_CASE("a stop request makes run() leave, even if it came first", "[run]") {
+  cluster member(member_options("a"));
+  const bool is_early = GENERATE(true, false);
+  int status = -1;
+  std::jthread running([&](const std::stop_token& stop) {
+    if (is_early) eventually([&] { return stop.stop_requested(); });
+    status = member.run({.handle_signals = false, .stop_token = stop});
+  });
+  REQUIRE((is_early || reaches(member, member_phase::serving)));
+  running = {};
+  CHECK(status == 0);
+  CHECK(member.self().state == lifering::member_state::left);
+}
+
+TEST_CASE("a listener may be move-only, and std::format prints what it gets", "[run]") {
+  cluster member(member_options("a"));
+  std::promise<std::string> text;
+  auto printed = text.get_future();
+  member.on_event(
+      [text = std::optional(std::move(text))](const lifering::ring_event& change) mutable {
+        if (text)
+          std::exchange(text, std::nullopt)
+              ->set_value(std::format("{}", change) == to_string(change) ? "same" : "other");
+      });
+  member.start().or_throw();
+  CHECK(printed.get() == "same");
+  const lifering::member self = member.self();
+  CHECK(std::format("{:>9}|{}|{}", self.phase, self.address, member.members()) ==
+        "  serving|" + self.address.to_string() + '|' + to_string(member.members()));
+  CHECK(std::unordered_set{self.address, self.address, lifering::endpoint{}}.size() == 2);
 }
 
 TEST_CASE("run() returns at once if the member has already ended", "[run]") {

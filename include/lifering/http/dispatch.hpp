@@ -1,0 +1,72 @@
+// Experimental. Executes the requests of an HTTP service where the objects of their keys are.
+// Include <lifering/http.hpp> and <lifering/handoff_map.hpp>.
+//
+//     const lifering::http_router router(cluster, {
+//         .key = tenant,
+//         .handler = lifering::http_dispatch(tenants, [](const lifering::http_request&, auto& held)
+//         {
+//           return lifering::http_response{.body = std::to_string(++held.get_or_emplace().count)};
+//         })});
+#pragma once
+
+#include <functional>
+#include <lifering/error.hpp>
+#include <lifering/http/call.hpp>
+#include <lifering/pending_lock.hpp>
+#include <memory>
+#include <type_traits>
+#include <utility>
+
+namespace lifering {
+
+template <class T>
+class handoff_map;
+template <class T>
+class handoff_lock;
+
+namespace http_detail {
+
+template <class T>
+void execute(const http_call& call, handoff_lock<T>& held, auto& function) {
+  http_response response = function(call.request(), held);
+  if (!held.is_locked()) return call.respond(std::move(response));
+  held.commit([call, response = std::move(response)](const result<>& safe) mutable {
+    if (safe || safe.error() == errc::no_backup) return call.respond(std::move(response));
+    call.respond(
+        {.status = safe.error() == errc::timed_out ? 504 : 500, .body = safe.message() + '\n'});
+  });
+}
+
+}  // namespace http_detail
+
+/// Returns an http_options::handler that locks each request's key in `map`, which must outlive the
+/// router, and calls `http_response function(const http_request&, handoff_lock<T>&)` once. The
+/// function runs on the router's thread, and must not block. If it throws, its changes remain, and
+/// the status is 500.
+///
+/// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
+/// fails, the status is 504 or 500, and the change may or may not remain.
+///
+/// A request whose key has moved is routed again. An empty key gets status 400, and any other error
+/// of handoff_map::lock() gets 503 with the header `Lifering-Not-Executed`.
+template <class T, class Function>
+  requires std::is_invocable_r_v<http_response, Function&, const http_request&, handoff_lock<T>&>
+std::function<void(http_call)> http_dispatch(handoff_map<T>& map, Function function) {
+  using http_detail::call_access;
+  return [&map, function = std::make_shared<Function>(std::move(function))](const http_call& call) {
+    const pending_lock pending =
+        map.lock(call.key(), [call, function](result<handoff_lock<T>> held) {
+          if (held.error() == errc::not_owner) return call.route_again();
+          if (!held)
+            return call_access::reject(call, held.error() == errc::empty_key ? 400 : 503,
+                                       held.message());
+          // An exception must not leave this callback, and the map's thread must run no handler.
+          const auto kept = std::make_shared<handoff_lock<T>>(std::move(*held));
+          call_access::run(
+              call, [call, function, kept] { http_detail::execute(call, *kept, *function); });
+        });
+    if (pending) call_access::on_cancel(call, [pending] { pending.cancel(errc::timed_out); });
+  };
+}
+
+}  // namespace lifering
