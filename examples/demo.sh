@@ -151,6 +151,7 @@ failures=()
 
 begin_chapter() {
   chapter=$1
+  deadline=$((SECONDS + 55))
   echo "$chapter:"
 }
 
@@ -309,7 +310,6 @@ a_cache_survives_a_rolling_restart() {
   begin_chapter "Three other processes share a cache, and restart one at a time"
   local port name
   port=$(first_free_port)
-  deadline=$((SECONDS + 55))
   for name in "${cache_members[@]}"; do address[$name]=127.0.0.1:$((port++)); done
   every_cache_member start_cache_member
   check "all three have joined the cache" within 25 every_cache_member shares_cache
@@ -369,7 +369,6 @@ if [[ -z ${DEMO_PROGRAMS:-} ]]; then
   [[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
 fi
 
-deadline=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")
 trap cleanup EXIT
 five_form_a_cluster

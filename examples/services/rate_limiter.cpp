@@ -2,6 +2,7 @@
 // through any member. Its count follows it through rollouts, scaling and, unless BACKUPS is 0,
 // crashes.
 #include <chrono>
+#include <cstdint>
 #include <lifering/handoff_map.hpp>
 #include <lifering/http.hpp>
 #include <print>
@@ -9,29 +10,28 @@
 
 #include "environment.hpp"
 
-// The object moves to processes with other settings and clocks, so it holds a time of day, and not
-// the number of a window.
+// The object moves to processes with other settings and clocks, where a window's number means
+// nothing without its length.
 struct usage {
-  std::chrono::seconds since{};  // The start of its window, counted from 1970.
+  std::int64_t window = 0;  // Its number, counted from 1970.
   unsigned requests = 0;
+  std::int64_t length = 0;  // In seconds.
 };
 
 std::string save(const usage& used) {
-  return std::format("since {} {}", used.since.count(), used.requests);
-}
-
-usage restore(std::string_view bytes) {
-  std::istringstream text{std::string(bytes)};
-  std::string word;
-  std::chrono::seconds::rep since = 0;
-  unsigned requests = 0;
-  if (!(text >> word >> since >> requests)) throw std::invalid_argument("not a saved usage");
-  return {std::chrono::seconds(since), requests};
+  return std::format("{} {} {}", used.window, used.requests, used.length);
 }
 
 int main() try {
   const unsigned limit = number_variable("LIMIT", 100);
   const std::chrono::seconds window(parse_number("WINDOW", variable("WINDOW", "60"), 1));
+  const auto restore = [window](std::string_view bytes) {
+    usage used{.length = window.count()};
+    std::istringstream text{std::string(bytes)};
+    if (!(text >> used.window >> used.requests)) throw std::invalid_argument("not a saved usage");
+    text >> used.length;  // A field that has been added is optional.
+    return used;
+  };
   lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   lifering::handoff_map<usage> tenants(
       cluster, {.name = "usage", .idle_time = window, .backups = number_variable("BACKUPS", 1)},
@@ -40,10 +40,11 @@ int main() try {
   const auto take =
       lifering::http_dispatch(tenants, [&](const lifering::http_request&, auto& held) {
         const auto now = std::chrono::system_clock::now().time_since_epoch();
-        const std::chrono::seconds since = now / window * window;
         usage& used = held.get_or_emplace();
+        const std::chrono::seconds since(used.window * used.length);
         // A window that lies far ahead comes from a host with a wrong clock.
-        if (used.since < since || used.since > now + window / 2.0) used = {since};
+        if (since < now / window * window || since > now + window / 2.0)
+          used = {.window = now / window, .length = window.count()};
         const bool is_allowed = used.requests < limit;
         if (is_allowed) ++used.requests;
         // After a crash, the count can be too low for one window.

@@ -9,11 +9,13 @@ endif()
 set(LIFERING_FUZZ_SECONDS 5 CACHE STRING "How long the test run fuzzes each target")
 
 # The fuzzer is guided by the coverage of the code that parses. Elsewhere the counters would only slow other tests down.
+# These are the counters of -fsanitize=fuzzer-no-link, with which Clang would reject the precompiled headers.
 if(LIFERING_SANITIZE MATCHES "^address")
-  add_compile_options(-fsanitize=fuzzer-no-link)
+  set(coverage_options -fsanitize-coverage=inline-8bit-counters,indirect-calls,trace-cmp,pc-table)
+  add_compile_options(${coverage_options})
   foreach(layer base swim wire net sim client control cache_shards http)
     if(TARGET lifering_${layer})
-      target_compile_options(lifering_${layer} PRIVATE -fsanitize=fuzzer-no-link)
+      target_compile_options(lifering_${layer} PRIVATE ${coverage_options})
     endif()
   endforeach()
 endif()

@@ -1,4 +1,4 @@
-"""Draws the picture at the top of README.md: python3 tests/guide/draw_overview.py > examples/guide/overview.svg"""
+"""Draws the picture in README.md: python3 tests/guide/draw_overview.py > examples/guide/overview.svg"""
 import itertools
 import math
 

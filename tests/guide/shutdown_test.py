@@ -48,6 +48,7 @@ EXAMPLES = [
     Example("rate_limiter"),
     Example("route_http", f"example 127.0.0.1 {PEER_ADDRESS}", cluster="shop"),
     Example("route_tenants"),
+    Example("sessions"),
     Example("shop", schema="shop/schema.sql"),
     Example("tenant_service", "example 127.0.0.1:7946 127.0.0.1:8080 $DATABASE", schema="tenant_service/schema.sql"),
     Example("user_cache"),
@@ -80,6 +81,8 @@ def is_listening(port):
 def start_example(cleanup, bin_directory, example, database):
     environment = CLEAN_ENVIRONMENT | {"LIFERING_NAME": "example", "LIFERING_CLUSTER": example.cluster, "LIFERING_SEEDS": PEER_ADDRESS,
                                        "INSTANCE_IP": "127.0.0.1", "DATABASE": database}
+    if example.program == "sessions":
+        environment |= {"LIFERING_BIND": "127.0.0.1:7946", "LIFERING_SERVICE": "127.0.0.1:8080"}
     arguments = [argument.replace("$DATABASE", database) for argument in example.arguments.split()]
     directory = cleanup.enter_context(tempfile.TemporaryDirectory())
     return start(cleanup, [bin_directory / example.program, *arguments], env=environment, cwd=directory, stdin=subprocess.DEVNULL)

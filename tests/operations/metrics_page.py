@@ -37,8 +37,8 @@ This page lists the Prometheus metrics that lifering exports. Each member serves
 `/metrics` on its [control address](control-api.md#the-control-address). To set up scraping and
 alerting, see [Monitoring](deploying.md#monitoring).
 
-In the following tables, a metric's labels are shown in braces after its name. Counters are reset to
-0 when the process restarts. Series with the label `key` or `tenant` require the
+A metric's labels are shown in braces. A name that ends in `_total` is a counter, which restarts from
+0 with the process, and all others are gauges. Series with the label `key` or `tenant` require the
 [read token](deploying.md#protect-the-control-address).
 """
 
@@ -129,8 +129,10 @@ def page_of(metrics):
     for name, metric in sorted(metrics.items()):
         heading = [heading for heading, names, _ in SECTIONS if re.match(names, name)][-1]
         labels = "{" + ", ".join(sorted(metric.labels)) + "}" if metric.labels else ""
-        rows[heading] += f"| `{name}{labels}` | {metric.kind} | {metric.meaning} |\n"
-    return INTRODUCTION + "".join(f"\n## {heading}\n\n{paragraph}\n\n| Name | Type | Description |\n| --- | --- | --- |\n{rows[heading]}"
+        assert metric.kind == ("counter" if name.endswith("_total") else "gauge"), name
+        meaning = re.sub(r"^(?:Total number|Number) of (.)", lambda match: match[1].upper(), metric.meaning)
+        rows[heading] += f"| `{name}{labels}` | {meaning} |\n"
+    return INTRODUCTION + "".join(f"\n## {heading}\n\n{paragraph}\n\n| Name | Description |\n| --- | --- |\n{rows[heading]}"
                                   for heading, _, paragraph in SECTIONS)
 
 

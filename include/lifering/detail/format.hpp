@@ -39,6 +39,7 @@ auto text_of(const printable auto& value) {
 }  // namespace format_detail
 }  // namespace lifering
 
+/// @cond
 template <lifering::format_detail::printable Value, class Char>
   requires std::is_same_v<Char, char>
 struct std::formatter<Value, Char> : std::formatter<std::basic_string_view<Char>, Char> {
@@ -53,3 +54,4 @@ template <>
 inline constexpr std::range_format std::format_kind<lifering::member_list> =
     std::range_format::disabled;
 #endif
+/// @endcond

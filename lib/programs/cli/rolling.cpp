@@ -213,11 +213,13 @@ class rolling_restart {
       if ((is_target || before.at("phase") == "serving") && current.at("phase") != wanted)
         return name + " is " + current.value("phase", "");
     }
-    if (const json moving = latest_status_.value("moving", json::array()); !moving.empty())
-      return "data is moving on " + joined(moving);
-    if (is_restarted && latest_status_.value("well", false)) return "";
-    return await_confirmation(call_, target.value("name", ""),
-                              is_restarted ? "serving" : "draining");
+    if (!is_restarted || !latest_status_.value("well", false)) {
+      std::string reason = await_confirmation(call_, target.value("name", ""),
+                                              is_restarted ? "serving" : "draining");
+      if (!reason.empty()) return reason;
+    }
+    const json moving = latest_status_.value("moving", json::array());
+    return moving.empty() ? "" : "data is moving on " + joined(moving);
   }
 
   /// Waits until the target is drained or, with `is_restarted`, serves again. Throws on a timeout.

@@ -52,8 +52,8 @@ std::string excerpt(std::string_view text, std::size_t number, std::span<const f
   std::string_view line;
   while (lines.number() < number && !text.empty())
     line = base::trimmed(lines.take(text).value_or(""));
-  if (lifering::detail::without_keys(std::string(line)) == "<secret>")
-    return " (<secret>, as in a key file)";
+  const std::string masked = lifering::detail::without_keys(std::string(line));
+  if (masked == "<secret>" || masked == "<secret>=") return " (<secret>, as in a key file)";
   const std::string name = flag_name_of(line.substr(0, line.find_first_of("=: \t")));
   const bool is_harmless = std::ranges::contains(flags, name, &flag::name) &&
                            !name.contains("token") && !name.contains("key");

@@ -174,7 +174,7 @@ class Cluster(contextlib.ExitStack):
         self.seed = self.seed or gossip
         process = self.enter_context(subprocess.Popen([program], env={
             "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "LIFERING_BIND": gossip, "LIFERING_SEEDS": self.seed, "LIFERING_LOG": "off",
-            "LIFERING_SERVICE": service, "LIFERING_CONTROL": control, "WINDOW": "1000000", **variables}))
+            "LIFERING_SERVICE": service, "LIFERING_CONTROL": control, "WINDOW": "1000000", "INSTANCE_IP": "127.0.0.1", **variables}))
         self.callback(process.kill)
         process.url = f"http://{service}/"
         return process

@@ -305,8 +305,7 @@ TEST_CASE("uncordon overrides the quorum only until it is next met", "[long]") {
   const auto at = directory / "a.sock";
   agent first("a", {}, {"--control", at, "--quorum", "2"});
   const auto lacks_quorum = [&] {
-    return run_cli_at(at, {"status"}).out.find("fewer members than the quorum of 2") !=
-           std::string::npos;
+    return run_cli_at(at, {"status"}).out.contains("in contact with fewer than 2 members");
   };
   const auto owns_key = [&] { return !first.run_command("owner key")["owner"].is_null(); };
   for (const agent::words& uncordon : {agent::words{"uncordon"}, {"uncordon", "a", "--wait"}}) {

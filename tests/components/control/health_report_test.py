@@ -124,7 +124,7 @@ class Health(Case):
         a, b, c = self.trio("--quorum", "3")
         self.check_health(a)
         c.post("/leave")
-        self.check_health(a, "fewer members than the quorum of 3", unhealthy=["a", "b"])
+        self.check_health(a, "in contact with fewer than 3 members", unhealthy=["a", "b"])
         eventually(lambda: b.fetch("GET", "/ready")[0] == 503)
         b.post("/drain")
         status, body = b.fetch("POST", "/uncordon")[:2]
@@ -265,7 +265,7 @@ class Quorum(Case):
         a, b, c = self.trio("--quorum", "2")
         for each in b, c:
             each.post("/leave")
-        self.check_summary(a, r'Unhealthy .* Not serving: "a" \(no quorum\)\.')
+        self.check_summary(a, r'Unhealthy .* Not serving: "a" \(no quorum\)\. Restore the missing members .*')
         a.post("/uncordon")
         self.check_summary(a, 'Unhealthy .* "a" ignores its quorum, because it was uncordoned.*')
         eventually(lambda: [each["cause"] for each in a.why("a")["findings"]] == ["quorum", "alone"])

@@ -301,7 +301,7 @@ TEST_CASE_METHOD(managed_trio,
   host->report({{.available = true, .degraded = true}});
   CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded component"));
   host->report({{.available = true}});
-  CHECK_THAT(a.status(), ContainsSubstring(R"("rebalancing":["c"])"));
+  CHECK_THAT(a.status(), ContainsSubstring(R"("moving":["c"])"));
   CHECK(a.rotate().status == 200);
 }
 

@@ -879,7 +879,7 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
       return (response = lifering::control::parse_response(all.of_a({"GET", path}).body))
                  .value("headline", "") == "All 3 members agree.";
     });
-    for (const char* varying : {"summary", "now", "changing"})
+    for (const char* varying : {"summary", "now", "changing", "newest_event"})
       response.erase(varying);
     response["members"] = response["members"].size();
     response["fingerprint"] =

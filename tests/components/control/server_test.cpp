@@ -360,7 +360,7 @@ TEST_CASE(
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
   CHECK_THAT(drain().body, ContainsSubstring("data migration has not finished"));
-  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("rebalancing":["a"])"));
+  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("moving":["a"])"));
   host.report(lifering::component_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("degraded":[])"));

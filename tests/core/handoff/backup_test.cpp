@@ -40,6 +40,27 @@ TEST_CASE("what blocking locks have changed survives a crash, and then another")
   CHECK(eventually([&] { return group[0]->map->stats().unprotected == 100; }));
 }
 
+TEST_CASE("the backups outlast a member that destroys its map some time before it stops") {
+  members all;
+  const std::vector group{&all.add("a"), &all.add("b"), &all.add("c")};
+  all.await_ring({group[0], group[1], group[2]});
+  members::fill(group, 200, "value");
+  members::await_backups(group, 200);
+  group[2]->map.reset();
+  // The others have noticed that once they keep each other's backups.
+  for (node* const each : {group[0], group[1]}) {
+    for (int i = 0; i < 200; ++i) {
+      if (!each->cluster.owns(key_of(i))) continue;
+      text_lock held = each->map->lock(key_of(i), patience).or_throw();
+      held.emplace("other");
+      REQUIRE(held.commit(patience));
+      each->map->lock(key_of(i), patience).or_throw().emplace("value");
+    }
+  }
+  group[2]->cluster.stop();
+  CHECK(members::count({group[0], group[1]}, 200, "value") == 200);
+}
+
 TEST_CASE("only a change waits for the backup, and commit() reports the outcome") {
   members all;
   std::atomic<int> saves = 0;

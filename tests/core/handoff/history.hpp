@@ -144,7 +144,8 @@ class history {
   bool follows_commit(const lineage& line, std::size_t made) const {
     const auto ends_committed = [&](std::size_t each) { return descends(each, line.committed); };
     return descends(made, line.committed) ||
-           (versions_[made].birth > versions_[line.committed].birth && std::ranges::any_of(line.erasures, ends_committed));
+           (versions_[made].birth > versions_[line.committed].birth &&
+            std::ranges::any_of(line.erasures, ends_committed));
   }
 
   std::vector<version> versions_{version{}};

@@ -468,7 +468,8 @@ void simulator::show_view(const member& at) {
     }
     to.is_in_last_of_three_zones =
         seen.failed_zones.size() - seen.failed_zones.count(seen.self.zone) >= 2 &&
-        std::ranges::all_of(seen.peers, [&](const auto& each) { return each.second.zone == seen.self.zone; });
+        std::ranges::all_of(seen.peers,
+                            [&](const auto& each) { return each.second.zone == seen.self.zone; });
     static constexpr std::string_view digits = "0123456789";
     const auto lists = std::make_shared<std::array<std::vector<std::string_view>, segments>>();
     for (std::uint32_t segment = 0; segment < segments; ++segment) {

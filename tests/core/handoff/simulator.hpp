@@ -58,7 +58,8 @@ class simulator {
     std::array<instant, slots> heard_at{};
     std::vector<std::size_t> suspects{};
     bool is_isolated = false;
-    bool is_in_last_of_three_zones = false;  ///< It then keeps no backups, as it may be partitioned.
+    bool is_in_last_of_three_zones =
+        false;  ///< It then keeps no backups, as it may be partitioned.
     std::map<std::uint64_t, std::shared_ptr<connection>> connections{};
 
     instant wakes_at = instant::max();

@@ -131,8 +131,7 @@ void local_handler::finish(call_slot& slot, std::optional<http_response> respons
 /// One key may wait for long while nothing else happens, so only a probe shows that the handler is
 /// hung.
 void local_handler::maintain() {
-  if (!owes_response_) hangs_.on_response();
-  hangs_.advance(now(), false);
+  hangs_.advance(now(), /*is_excused=*/!owes_response_);
   if (probe_ && ((*probe_)->has_ended || now() >= probe_deadline_)) probe_.reset();
   if (probe_ || !hangs_.needs_probe()) return;
   probe_deadline_ = now() + hangs_.probe_timeout();

@@ -30,10 +30,10 @@ class hang_detector {
     if (state_ == state::responsive) state_ = state::hung;
   }
 
-  /// If all workers are receiving or sending bodies, none can respond, and none hangs.
-  void advance(base::time_point now, bool are_all_workers_transferring) noexcept {
+  /// Silence is excused if no response is due, as while all workers receive or send bodies.
+  void advance(base::time_point now, bool is_excused) noexcept {
     silence_ += std::min<base::duration>(now - std::exchange(last_advance_, now), max_step);
-    if (are_all_workers_transferring) silence_ = {};
+    if (is_excused) silence_ = {};
     if (silence_ >= timeout_) state_ = state::hung;
   }
 

@@ -37,8 +37,14 @@ void audit::advance() {
 
 bool audit::review(std::uint32_t segment, link& owner) {
   if (owner.can == link::ability::unknown || owner.can == link::ability::current) return true;
+  // A process that fails with an exception destroys its map before its peers miss it.
+  const slot& at = held_[segment];
+  const bool has_had_it = at.feeder == owner.process || at.given_to == owner.process;
+  if (owner.can == link::ability::no_map && has_had_it &&
+      context_.cluster.self.phase != member_phase::draining)
+    return false;
   // Version 0.2 can't merge, so it gets a backup only in place of its failed holder's token.
-  if (owner.can == link::ability::legacy && roster_.has_failed(held_[segment].feeder)) {
+  if (owner.can == link::ability::legacy && roster_.has_failed(at.feeder)) {
     held_.promote(segment);
   } else {
     held_.drop_stored(segment);

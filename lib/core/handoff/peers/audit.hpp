@@ -21,7 +21,7 @@ class audit {
   bool has_needed_backup() const;
 
  private:
-  /// Returns whether the backup remains.
+  /// Returns whether the owner can be asked about the backup. Otherwise, this decides alone.
   bool review(std::uint32_t segment, link& owner);
 
   context& context_;

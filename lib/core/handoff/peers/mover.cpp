@@ -53,7 +53,8 @@ void mover::advance() {
       queues_[std::string(owner)].segments.push_back(segment);
   }
   // A pause can outlast the ring that it was for, and then its member.
-  std::erase_if(queues_, [this](const auto& each) { return !context_.cluster.peers.contains(each.first); });
+  std::erase_if(queues_,
+                [this](const auto& each) { return !context_.cluster.peers.contains(each.first); });
   for (auto& [owner, waiting] : queues_) {
     link& to = links_.need(owner);
     // That owner serves its keys without our objects, so they must never be used again.
