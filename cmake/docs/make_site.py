@@ -176,6 +176,7 @@ def public_part(code):
     """Leaves out what users can't name, and what Doxygen 1.9.4 can't parse."""
     code = re.sub(r"^#(define|if|el|endif|undef).*\n", "", code, flags=re.M)
     code = re.sub(r"^( *) (private|protected):\n.*?^(?=\1};|\1 public:)", "", code, flags=re.M | re.S)
+    code = re.sub(r"^/// @cond\n.*?^/// @endcond\n", "", code, flags=re.M | re.S)
     code = re.sub(r"^template <>\nstruct std::.*\n", "", code, flags=re.M)
     return re.sub(r"\b(\w+) : \1<void> {", r"\1 {", code)  # A template that derives from its own specialization.
 

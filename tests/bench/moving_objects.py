@@ -13,6 +13,7 @@ import queue
 import socket
 import statistics
 import sys
+import tempfile
 import threading
 import time
 
@@ -79,11 +80,13 @@ namespaces.make_bridge()
 with contextlib.ExitStack() as cleanup, concurrent.futures.ThreadPoolExecutor(500) as pool:
     first, second = hosts = [namespaces.Host(number, f"10.9.0.{number}") for number in (1, 2)]
     connect_with_delay(hosts)
+    key_file = cleanup.enter_context(tempfile.NamedTemporaryFile(buffering=0))
+    key_file.write(b"7" * 64)
     for each in hosts:
         start(cleanup, each.inside(PROGRAM), env={
-            "PATH": "/usr/bin:/bin", "LIFERING_NAME": each.ip, "LIFERING_CLUSTER": "moves", "LIFERING_SEEDS": first.ip, "LIFERING_LOG": "error",
+            "PATH": "/usr/bin:/bin", "LIFERING_NAME": each.ip, "LIFERING_CLUSTER": "moves", "LIFERING_SEEDS": first.ip,
             "LIFERING_BIND": f"{each.ip}:7946", "LIFERING_SERVICE": f"{each.ip}:8080", "LIFERING_CONTROL": f"{each.ip}:7947",
-            "LIFERING_KEY": "7" * 64, "LIFERING_CONTROL_TOKEN": TOKEN})
+            "LIFERING_LOG": "error", "LIFERING_KEY_FILE": key_file.name, "LIFERING_CONTROL_TOKEN": TOKEN})
     eventually(lambda: all(request(each, 7947, "GET", "/ready") for each in hosts))
     with concurrent.futures.ThreadPoolExecutor(16) as writers:
         assert all(writers.map(lambda key: request(first, 8080, "PUT", key=key, body=bytes(BYTES)), range(OBJECTS)))

@@ -132,7 +132,8 @@ class flood {
   /// Connections that the flooder leaves open are closed after the stream timeout.
   static void await_handles(agent& of, std::size_t count) {
     INFO(of.name());
-    CHECK(eventually([&] { return resources_of(of).handles <= count; }));
+    constexpr std::size_t watches = 2;  // A young member may not have had them yet.
+    CHECK(eventually([&] { return resources_of(of).handles <= count + watches; }));
   }
 
   std::string kind_;

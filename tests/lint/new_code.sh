@@ -6,9 +6,11 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 build=${1:-build/lint}
 
+# clang-tidy doesn't follow the compiler's symbolic link, and would miss the file beside it that selects the standard library.
+compiler=$(dirname "$(realpath "$(command -v clang++-22)")")/clang++
 # The database must list each source file, and the generated headers must exist.
 cmake --preset clang -B "$build" -D CMAKE_UNITY_BUILD=OFF -D LIFERING_PRECOMPILE_HEADERS=OFF \
-  -D LIFERING_BUILD_BENCHMARKS=ON >/dev/null
+  -D CMAKE_CXX_COMPILER="$compiler" -D LIFERING_BUILD_BENCHMARKS=ON >/dev/null
 # Ninja would first compile every library on which a header's target depends, so only protoc's commands are run.
 ninja -C "$build" -t targets all | sed -n 's/^\([^/][^:]*[.]pb[.]h\): CUSTOM_COMMAND$/\1/p' |
   xargs ninja -C "$build" -t commands -s | bash -e

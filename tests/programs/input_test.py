@@ -156,7 +156,8 @@ class Input(unittest.TestCase):
     def test_a_nodes_file_costs_linear_time(self):
         def cpu_time(count):
             before = sum(os.times()[2:4])
-            ended = self.run_program(CLI, "ring", "owner", "--nodes-file", self.write("nodes", "".join(map("n{}\n".format, range(count)))), "k")
+            nodes = self.write("nodes", "".join(map("n{}\n".format, range(count))))
+            ended = self.run_program(CLI, "ring", "owner", "--nodes-file", nodes, "k")
             self.assertEqual(ended.returncode, 0, ended.stderr)
             return sum(os.times()[2:4]) - before
 

@@ -37,7 +37,7 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
       if (each == name) return problems_of(status);
   }
   if (std::ranges::contains(status.value("moving", std::vector<std::string>()), name))
-    return name + " is moving data";
+    return moves_in(status);
   return await_confirmation(call, name, phase);
 }
 

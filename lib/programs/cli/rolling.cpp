@@ -213,13 +213,10 @@ class rolling_restart {
       if ((is_target || before.at("phase") == "serving") && current.at("phase") != wanted)
         return name + " is " + current.value("phase", "");
     }
-    if (!is_restarted || !latest_status_.value("well", false)) {
-      std::string reason = await_confirmation(call_, target.value("name", ""),
-                                              is_restarted ? "serving" : "draining");
-      if (!reason.empty()) return reason;
-    }
-    const json moving = latest_status_.value("moving", json::array());
-    return moving.empty() ? "" : "data is moving on " + joined(moving);
+    if (std::string moves = moves_in(latest_status_); !moves.empty()) return moves;
+    if (is_restarted && latest_status_.value("well", false)) return "";
+    return await_confirmation(call_, target.value("name", ""),
+                              is_restarted ? "serving" : "draining");
   }
 
   /// Waits until the target is drained or, with `is_restarted`, serves again. Throws on a timeout.

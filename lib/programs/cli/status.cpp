@@ -53,6 +53,17 @@ std::string problems_of(const json& status) {
   return joined(status.at("problems"), "; ");
 }
 
+std::string moves_in(const json& status) {
+  json moves = json::array();
+  for (const auto& name : status.value("moving", json::array())) {
+    std::string move = name.get<std::string>() + " is moving data";
+    for (const auto& each : status.value("services", json::array()))
+      if (each.at("name") == name) move += " and reports " + each.value("report", "");
+    moves.push_back(move);
+  }
+  return joined(moves, "; ");
+}
+
 std::string await_confirmation(const invocation& call, const std::string& name,
                                const std::string& phase) try {
   const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));

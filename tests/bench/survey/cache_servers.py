@@ -1,7 +1,7 @@
 """lifering-cache beside one memcached. Each has one thread for its clients, which all connect to the first server."""
 import time
 
-from measuring import HOST, KEY, Server, compare, exchange, listen
+from measuring import HOST, KEY_FILE, Server, compare, exchange, listen
 
 CONNECTIONS = 8
 
@@ -34,7 +34,7 @@ def cache_servers(programs, _, cleanup):
         return Server(port, [listen(cleanup, each, programs / "lifering-cache", "--name", str(each), "--cluster", "survey",
                                     "--threads", "1", "--clients", f"{HOST}:{each}", "--bind", f"{HOST}:{each + 100}",
                                     "--seeds", f"{HOST}:{port + 100}", "--memory", "1024", "--log", "error", *words,
-                                    env={"LIFERING_KEY": KEY})
+                                    env={"LIFERING_KEY_FILE": KEY_FILE.name})
                              for each in range(port, port + size)])
 
     memcached = listen(cleanup, 11300, "memcached", "-u", "nobody", "-t", "1", "-m", "1024", "-l", HOST, "-p", "11300")

@@ -5,7 +5,7 @@ import shutil
 import socket
 import time
 
-from measuring import HOST, KEY, Server, compare, listen
+from measuring import HOST, KEY_FILE, Server, compare, listen
 
 
 def load(clients, tenants):
@@ -19,7 +19,8 @@ def load(clients, tenants):
                      for port in itertools.islice(itertools.cycle(ports), clients)]
             for _ in range(turns):
                 for link in links:
-                    link.sendall(b"POST /take HTTP/1.1\r\nHost: a\r\nX-Tenant: %d\r\nContent-Length: 0\r\n\r\n" % (next(numbers) * 7919 % tenants))
+                    tenant = next(numbers) * 7919 % tenants
+                    link.sendall(b"POST /take HTTP/1.1\r\nHost: a\r\nX-Tenant: %d\r\nContent-Length: 0\r\n\r\n" % tenant)
                 for link in links:
                     response = b""
                     while b" left" not in response:
@@ -43,7 +44,8 @@ def limiters(programs, directory, cleanup):
         return Server(ports, [listen(cleanup, port, programs / "rate_limiter", env={
             "LIMIT": "1000000", "WINDOW": "1000000000", "BACKUPS": str(backups), "LIFERING_NAME": str(port), "LIFERING_CLUSTER": "survey",
             "LIFERING_SERVICE": f"{HOST}:{port}", "LIFERING_BIND": f"{HOST}:{port + 1000}", "LIFERING_CONTROL": f"{HOST}:{port + 2000}",
-            "LIFERING_SEEDS": f"{HOST}:{first + 1000}", "LIFERING_KEY": KEY, "LIFERING_LOG": "error"}) for port in ports])
+            "LIFERING_SEEDS": f"{HOST}:{first + 1000}", "LIFERING_KEY_FILE": KEY_FILE.name,
+            "LIFERING_LOG": "error"}) for port in ports])
 
     single, replicated = {"Redis": with_store(7000, 0)}, {"Redis with a replica and WAIT": with_store(7010, 1)}
     plain = {f"rate_limiter, {count} member(s)": members(8000 + 20 * count, count, 0) for count in (1, 3, 4, 10)}

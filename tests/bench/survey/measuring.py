@@ -7,12 +7,14 @@ import re
 import socket
 import statistics
 import subprocess
+import tempfile
 import time
 
 from servers import eventually, start
 
 HOST = "127.0.0.1"
-KEY = "7" * 64  # Every cluster is encrypted, as in production.
+KEY_FILE = tempfile.NamedTemporaryFile(buffering=0)  # Every cluster is encrypted, as in production.
+KEY_FILE.write(b"7" * 64)
 Row = collections.namedtuple("Row", "name nanoseconds yardstick yardstick_nanoseconds")
 Server = collections.namedtuple("Server", "port processes")
 BUFFER = bytearray(16 << 20)

@@ -1,7 +1,7 @@
 """The HTTP router beside the faster of HAProxy and nginx. Each has one thread, and another nginx is their server."""
 import urllib.request
 
-from measuring import BUFFER, HOST, KEY, Server, compare, eventually, exchange, listen
+from measuring import BUFFER, HOST, KEY_FILE, Server, compare, eventually, exchange, listen
 
 
 def run_nginx(cleanup, directory, port, settings):
@@ -67,7 +67,7 @@ def routers(programs, directory, cleanup):
         return listen(cleanup, port, programs / "bench_survey", "router", *words, env={
             "LIFERING_NAME": str(port), "LIFERING_CLUSTER": "survey", "LIFERING_SERVICE": f"{HOST}:{port}", "LIFERING_LOG": "error",
             "LIFERING_BIND": f"{HOST}:{port + 100}", "LIFERING_SEEDS": f"{HOST}:{(seed or port) + 100}", "LIFERING_WEIGHT": str(weight),
-            "LIFERING_CONTROL": f"{HOST}:{port + 200}", "LIFERING_KEY": KEY})
+            "LIFERING_CONTROL": f"{HOST}:{port + 200}", "LIFERING_KEY_FILE": KEY_FILE.name})
 
     start_nginx(cleanup, directory)
     tcp = f"{HOST}:8000"

@@ -184,6 +184,7 @@ def status():
     is_done.set()
     watcher.join()
     assert seen and not [text for text in seen if text.startswith(("Unhealthy", "Warning"))], seen
+    eventually(lambda: "Moving" not in summary() and 'entries{map="usage"} 0' not in members[2].metrics(), summary)
     members[2].process.kill()
     members[0].wait_for_ring(2)
     members[2].start(BACKUPS="0")
