@@ -65,6 +65,8 @@ struct LIFERING_API handoff_map_options {
   std::optional<problem> validate() const;
 };
 
+LIFERING_API std::string_view to_string(handoff_departure reason) noexcept;
+
 /// The type of handoff_functions::departed, whose last parameter is optional.
 template <class T>
 struct departure_function : std::function<void(std::string_view, T&, handoff_departure)> {

@@ -37,6 +37,11 @@ class notice_log {
   std::map<std::string, std::string> letters_;
 };
 
+TEST_CASE("a departure's reason has a name") {
+  CHECK(to_string(handoff_departure::erased) == "erased");
+  CHECK(to_string(handoff_departure::suspended) == "suspended");
+}
+
 TEST_CASE("the notices follow an object through its life") {
   notice_log at_a;
   notice_log at_b;

@@ -35,4 +35,9 @@ std::size_t handoff_detail::count_segments(const cluster& member,
   return std::size_t{1} << count_shard_bits(member, "a handoff map", max_bits);
 }
 
+std::string_view to_string(handoff_departure reason) noexcept {
+  constexpr std::string_view names[] = {"erased", "expired", "moved", "merged", "suspended"};
+  return names[static_cast<std::size_t>(reason)];
+}
+
 }  // namespace lifering
