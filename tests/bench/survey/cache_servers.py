@@ -44,4 +44,4 @@ def cache_servers(programs, _, cleanup):
     time.sleep(3)  # The shards move meanwhile.
     for verb, size, depth, turns in [("get", 100, 1, 200), ("get", 100, 50, 40), ("multi-get", 100, 100, 40), ("get", 100_000, 1, 30),
                                      ("multi-get", 10_000, 50, 6), ("set", 100, 1, 200), ("set", 100, 50, 20), ("set", 100_000, 1, 30)]:
-        yield from compare(f"{verb} of {size} B" + f", {depth} at a time" * (depth > 1), peers, servers, load(verb, size, depth, turns))
+        yield from compare(f"{verb} of {size} B" + f", {depth} at a time" * (depth > 1), peers | servers, load(verb, size, depth, turns))

@@ -53,4 +53,4 @@ def limiters(programs, directory, cleanup):
     time.sleep(8)  # The segments move meanwhile.
     for clients, tenants in (1, 1000), (8, 1000), (32, 1000), (32, 50_000):
         for peers, ours in (single, plain), (replicated, backed_up):
-            yield from compare(f"{clients} client(s), {tenants} tenants", peers, ours, load(clients, tenants))
+            yield from compare(f"{clients} client(s), {tenants} tenants", peers | ours, load(clients, tenants))

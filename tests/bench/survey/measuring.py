@@ -1,7 +1,6 @@
 """Compares the CPU time of server processes under the same load."""
 import collections
 import contextlib
-import functools
 import os
 import re
 import socket
@@ -48,13 +47,14 @@ def cost(processes, load):
     return (cpu_nanoseconds(processes) - before) / requests
 
 
-def compare(case, peers, servers, load):
-    """Compares each of `servers` with the fastest of `peers`. Both map names to a Server. All take turns, and each ratio is a median."""
-    ours = {name: server for name, server in servers.items() if is_wanted(f"{name}: {case}")}
+def compare(case, servers, load, peer_count=1):
+    """`servers` maps names to a Server, and begins with the peers. The fastest of those is the yardstick of each median ratio."""
+    peers = list(servers)[:peer_count]
+    ours = [name for name in list(servers)[peer_count:] if is_wanted(f"{name}: {case}")]
     costs = collections.defaultdict(list)
     for _ in range(7 if ours else 0):
-        for name, server in (peers | ours).items():
-            costs[name].append(cost(server.processes, functools.partial(load, server.port)))
+        for name in peers + ours:
+            costs[name].append(cost(servers[name].processes, lambda: load(servers[name].port)))
     for name in ours:
         base, peer = min((statistics.median(costs[each]), each) for each in peers)
         yield Row(f"{name}: {case}", statistics.median(a / b for a, b in zip(costs[name], costs[peer])) * base, peer, base)

@@ -256,7 +256,7 @@ class State(PageCase):
 
     def test_each_member_has_its_figure_and_a_loss_names_its_member_and_age(self):
         limiters = self.start_limiters(BACKUPS="0")
-        self.await_equal(lambda: sum(int(text.split()[1]) for text in browser.texts("#reports td")), 60)
+        self.await_equal(lambda: sum(map(int, re.findall(r"(\d+) keys", browser.text("#reports")))), 60)
         self.assertEqual(browser.texts("#reports tbody th"), ["first", "second", "third"])
         self.assertIn("Handoff on first only", browser.texts("#services h2"))
         self.assertIn("no backups", browser.text("#reports td"))

@@ -32,6 +32,7 @@ options numbered(int number) {
                    .service = at_port(18100 + number)};
   settings.health = {.bad_for = 100ms, .good_for = 100ms};
   settings.level = log_level::off;
+  settings.placement.segment_bits = 8;
   return settings;
 }
 

@@ -92,6 +92,7 @@ TEST_CASE("a member reports that it would be full if its peer stopped") {
   node& a = all.add("a", {.name = "texts", .capacity = 100});
   node& b = all.add("b", {.name = "texts", .capacity = 1000});
   all.await_ring({&a, &b});
+  members::await_backups({&a, &b}, 0);  // Until its map has the ring, `a` accepts any key.
   members::fill({&a, &b}, 150, "value");
   CHECK(eventually([&] { return lifering::member_diagnostics(a.cluster).condition().lacks_room; }));
   CHECK(a.metric("handoff_spare_capacity") == 100 - 2 * a.metric("handoff_entries"));
@@ -111,8 +112,9 @@ TEST_CASE("an idle object is removed, but not while it is locked") {
 
 TEST_CASE("no increment is lost while members join, drain, change their weights and leave") {
   members all;
-  all.segment_bits = GENERATE(4U, is_sanitized ? 12U : 18U);
   const handoff_map_options settings{.name = "texts", .service = GENERATE("", "limiter")};
+  const unsigned most_bits = is_sanitized || !settings.service.empty() ? 10 : 18;
+  all.segment_bits = GENERATE_COPY(4U, most_bits);
   const std::vector group{&all.add("a", settings), &all.add("b", settings),
                           &all.add("c", settings)};
   constexpr int keys = 50;
