@@ -9,6 +9,7 @@
 
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
+#include <utility>
 #endif
 
 namespace ring_tool {
@@ -69,8 +70,6 @@ void add_node(std::string_view line, const std::string& location, node_list& lis
   }
   node.zone = unescaped(fields[2], location);
   if (!fields[3].empty()) list.ids.emplace_back(node.name, unescaped(fields[3], location));
-  if (list.nodes.size() == max_nodes)
-    throw usage_error(location + ": more than " + std::to_string(max_nodes) + " nodes");
   list.nodes.push_back(std::move(node));
 }
 
@@ -85,11 +84,27 @@ node_list split_nodes(const std::string& text) {
   return list;
 }
 
+/// Parses nothing until the whole file is known to be within the limit, so that a refusal is quick.
 node_list read_nodes(const std::string& file) {
-  node_list list;
+  const auto location = [&file](std::size_t number) {
+    return file + ", line " + std::to_string(number);
+  };
+  std::string text;
+  std::vector<std::pair<std::size_t, std::size_t>> numbers_and_sizes;
+  std::size_t count = 0;
   for_each_line(file, [&](std::string_view line, std::size_t number) {
-    add_node(line, file + ", line " + std::to_string(number), list);
+    const std::string_view content = base::trimmed(line);
+    if (content.empty()) return;
+    if (!content.starts_with('#') && ++count > max_nodes)
+      throw usage_error(location(number) + ": more than " + std::to_string(max_nodes) + " nodes");
+    text += line;
+    numbers_and_sizes.emplace_back(number, line.size());
   });
+  node_list list;
+  list.nodes.reserve(count);
+  for (std::size_t start = 0; const auto& [number, size] : numbers_and_sizes)
+    add_node(std::string_view(text).substr(std::exchange(start, start + size), size),
+             location(number), list);
   return list;
 }
 

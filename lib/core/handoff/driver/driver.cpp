@@ -269,8 +269,9 @@ class handoff_driver final : public driver,
 
   /// A report takes time for each segment, so it is made only as often as somebody may wait for it.
   std::optional<component_report> make_report() {
-    const milliseconds interval =
-        was_settled_ ? milliseconds(250) : milliseconds(objects_->gates.size() / 2048 + 1);
+    const std::size_t segments_per_millisecond = phase_ == member_phase::draining ? 2048 : 512;
+    const milliseconds interval(
+        was_settled_ ? 250 : objects_->gates.size() / segments_per_millisecond + 1);
     if (!std::exchange(is_report_outdated_, false) && now_ < reported_at_ + interval) {
       if (!was_settled_) report_due_ = reported_at_ + interval;
       return std::nullopt;

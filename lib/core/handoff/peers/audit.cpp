@@ -10,13 +10,16 @@ namespace lifering::handoff_detail {
 
 void audit::advance() {
   constexpr milliseconds max_interval{250};
+  // Asking must leave the links and the CPU to the moves, which settle most questions.
+  constexpr std::size_t questions_per_millisecond = 16;
   if (std::exchange(held_.has_loose_backup, false)) {
     interval_ = 2 * retry_delay;
-    next_at_ = std::min(next_at_, context_.now + interval_);
+    next_at_ = std::min(next_at_, std::max(context_.now + interval_, earliest_));
   }
   if (context_.now < next_at_) return;
   next_at_ = instant::max();
   std::map<const link*, bool> is_idle;  // A link that is busy may still carry the last questions.
+  std::size_t asked = 0;
   for (std::uint32_t segment = 0; segment < held_.size(); ++segment) {
     const slot& at = held_[segment];
     if (!at.has_backup() || at.session != 0 || at.live) continue;
@@ -30,7 +33,11 @@ void audit::advance() {
     question.set_segment(segment);
     question.set_revision(at.revision);
     encode(at.stored->past.clock, *question.mutable_clock());
+    ++asked;
   }
+  earliest_ =
+      context_.now + std::min(milliseconds(asked / questions_per_millisecond), 2 * max_interval);
+  next_at_ = std::max(next_at_, earliest_);
   held_.has_loose_backup = false;
   interval_ = std::min(2 * interval_, max_interval);
 }

@@ -1,5 +1,5 @@
 // Gets rid of the backups that no holder keeps current. Only a segment's owner knows whether one is
-// still needed, or has changes that it lacks, so we ask it until it has an answer.
+// still needed, or has changes that it lacks, so we ask it until it can tell.
 #pragma once
 
 #include "handoff/peers/links.hpp"
@@ -30,6 +30,7 @@ class audit {
   links& links_;
   mover& mover_;
   instant next_at_ = instant::max();
+  instant earliest_{};
   milliseconds interval_ = retry_delay;
 };
 
