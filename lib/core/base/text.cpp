@@ -102,6 +102,10 @@ std::string with_json_controls_escaped(std::string_view json) {
   return is_ascii ? std::string(json) : readable(json, {}, /*is_json=*/true);
 }
 
+std::string counted(std::uint64_t count, const std::string& noun) {
+  return std::to_string(count) + ' ' + noun + (count == 1 ? "" : "s");
+}
+
 std::string list(std::span<const std::string> items) {
   const auto shown = std::min<std::size_t>(items.size(), 10);
   std::string text;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <charconv>
+#include <cstdint>
 #include <span>
 #include <string>
 #include <string_view>
@@ -25,6 +26,9 @@ std::string quoted_start(std::string_view text);
 
 /// The text with control characters, such as line breaks, written as \xHH. UTF-8 stays readable.
 std::string in_one_line(std::string_view text);
+
+/// As in `1 key` or `2 keys`.
+std::string counted(std::uint64_t count, const std::string& noun);
 
 /// Lists items as in `a, b and c`. After ten items it only says how many more there are.
 std::string list(std::span<const std::string> items);

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 
 namespace lifering::base {
@@ -16,8 +17,8 @@ class wait_table {
   void add(Time deadline, Wait wait) { waits_.emplace_back(deadline, std::move(wait)); }
 
   /// Calls `try_end(wait, is_overdue)` for each wait, and removes those for which that returns
-  /// true. It may add waits.
-  void check(Time now, auto try_end) {
+  /// true. It may add waits, and require a mutex that the caller holds.
+  void check(Time now, auto try_end) LIFERING_NO_THREAD_SAFETY_ANALYSIS {
     for (auto& [deadline, wait] : std::exchange(waits_, {}))
       if (!try_end(wait, now >= deadline)) add(deadline, std::move(wait));
   }

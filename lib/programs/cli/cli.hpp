@@ -121,6 +121,7 @@ std::string problems_of(const json& status);
 
 /// What the members that are moving data report in a response from /status. Empty if none is.
 std::string moves_in(const json& status);
+
 /// Waits until all members have applied the named member's latest change to their rings, and checks
 /// that the member is then in `phase`. Returns an empty string on success, and otherwise the
 /// reason. Throws data_loss.

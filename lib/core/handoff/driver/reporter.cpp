@@ -9,32 +9,29 @@
 namespace lifering::handoff_detail {
 namespace {
 
-std::string counted(std::uint64_t count, const std::string& noun) {
-  return std::to_string(count) + ' ' + noun + (count == 1 ? "" : "s");
-}
-
 std::string what_happened(const notice& event) {
   const std::string subject = base::quoted(event.subject);
   const std::string reason = base::in_one_line(event.reason);
   switch (event.kind) {
     case notice::cause::no_holder:
-      return "begins " + counted(event.count, "segment") + " empty, because no member has them.";
+      return "begins " + base::counted(event.count, "segment") +
+             " empty, because no member has them.";
     case notice::cause::no_copy:
-      return "begins " + counted(event.count, "segment") +
+      return "begins " + base::counted(event.count, "segment") +
              " empty, because their holder has failed, and no backup is in reach.";
     case notice::cause::promoted:
-      return "continues " + counted(event.count, "segment") + " from their backups.";
+      return "continues " + base::counted(event.count, "segment") + " from their backups.";
     case notice::cause::bad_object:
       return "lost the object of " + subject + ": " + reason;
     case notice::cause::unsaved:
       return "has no backup of the object of " + subject + ": " + reason;
     case notice::cause::undelivered:
-      return "lost " + counted(event.count, "object") + " for " + subject + ", because " + reason +
-             '.';
+      return "lost " + base::counted(event.count, "object") + " for " + subject + ", because " +
+             reason + '.';
     case notice::cause::exception:
       return "caught an exception for the key " + subject + " in " + reason;
     default:
-      return "dropped " + counted(event.count, "object") +
+      return "dropped " + base::counted(event.count, "object") +
              ", because two members had served the same keys.";
   }
 }
@@ -111,7 +108,7 @@ component_report reporter::summarize(const progress& state, member_phase phase, 
   if (state.lost_in_drain > 0) {
     report.handoff_result =
         failure(errc::keys_lost, "the handoff map " + base::quoted(name_) + " lost " +
-                                     counted(state.lost_in_drain, "object"));
+                                     base::counted(state.lost_in_drain, "object"));
   }
   return report;
 }

@@ -12,9 +12,9 @@
 #include <cstdint>
 #include <optional>
 
-#include "swim/membership/exit_checker.hpp"
 #include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
+#include "swim/watch/exit_checker.hpp"
 
 namespace lifering::swim {
 

@@ -1,4 +1,4 @@
-#include "swim/membership/exit_checker.hpp"
+#include "swim/watch/exit_checker.hpp"
 
 #include <algorithm>
 #include <chrono>

@@ -1,4 +1,4 @@
-#include "swim/membership/watcher.hpp"
+#include "swim/watch/watcher.hpp"
 
 #include <algorithm>
 #include <chrono>
