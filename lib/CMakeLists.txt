@@ -9,6 +9,10 @@ add_library(lifering::lifering ALIAS lifering)
 get_property(layers GLOBAL PROPERTY LIFERING_LAYERS)
 foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
+  # Only the ring has loops that gain from -O3, which takes a quarter more time. A cold layer's own option comes later.
+  if(NOT layer STREQUAL lifering_ring)
+    target_compile_options(${layer} BEFORE PRIVATE $<$<CONFIG:Release>:-O2>)
+  endif()
 endforeach()
 
 # A parent project's warnings don't apply to our headers, as they don't to those of an installed copy.

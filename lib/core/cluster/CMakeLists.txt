@@ -20,3 +20,7 @@ lifering_layer(cluster
     ${messages}
   USES base swim ring wire net lifecycle
   LINKS lifering::protobuf Threads::Threads)
+
+# The lookups are the only hot code here.
+target_compile_options(lifering_cluster PRIVATE $<$<CONFIG:Release>:-O1>)
+set_source_files_properties(events/published_ring.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-O2>)

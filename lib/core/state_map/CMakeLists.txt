@@ -5,3 +5,4 @@ lifering_layer(state_map
   SOURCES eraser.cpp erasure_queue.cpp ${messages}
   USES base cluster
   LINKS lifering::protobuf Threads::Threads)
+target_compile_options(lifering_state_map PRIVATE ${LIFERING_COLD})
