@@ -82,6 +82,24 @@ TEST_CASE("a member that alone takes the holder for failed gets nothing confirme
   CHECK(outcome.value().error() == errc::timed_out);
 }
 
+TEST_CASE("a replaced holder that takes its side for the larger one gets nothing confirmed") {
+  rig all(7, {0});
+  all[0].is_gone = true;
+  for (std::size_t each = 1; each < 7; ++each)
+    all.show(each, {1});
+  all.run_for(500ms);
+  REQUIRE(all.is_open(1, 0));
+  all[0].is_gone = false;
+  all[1].is_gone = all[2].is_gone = all[6].is_gone = true;
+  all.show(0, {0});
+  all[6].is_gone = false;
+  all.show(0, {0});
+  all.show(3, {0});
+  const auto& outcome = all.write(0, 0, "a rival");
+  all.run_for(6s);
+  CHECK(outcome.value().error() == errc::timed_out);
+}
+
 TEST_CASE("a leave waits until the objects and the backups that it has have two other copies") {
   const std::size_t leaver = GENERATE(0U, 1U);
   rig all(3, {0});
@@ -115,6 +133,24 @@ TEST_CASE("objects travel only to a keeper that lacks them") {
   all.run_for(1s);
   CHECK(all[0].machine.status().kept_objects == 1);
   CHECK(all.bytes_sent < 110'000);
+}
+
+TEST_CASE("a busy key builds up no queue for a slow keeper, which gets its last change") {
+  rig all(2, {0});
+  all.holds_frames = [](auto...) { return true; };
+  all.bytes_sent = 0;
+  for (char letter = 'a'; letter <= 'z'; ++letter, all.tick()) {
+    all[0].store.lock(0);
+    all[0].store.write(0, std::string(100'000, letter));
+    all[0].store.unlock(0, nullptr);
+  }
+  all.holds_frames = [](auto...) { return false; };
+  all.run_for(200ms);
+  CHECK(all.bytes_sent < 300'000);
+  all.crash(0);
+  all.show_all({1});
+  all.run_for(100ms);
+  CHECK(all[1].store.find(0) == std::string(100'000, 'z'));
 }
 
 TEST_CASE("the changes for a slow keeper take limited memory") {

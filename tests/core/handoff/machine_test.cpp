@@ -19,6 +19,19 @@ TEST_CASE("a segment for which a request waits is sent first") {
   CHECK_FALSE(all.is_open(1, 20));
 }
 
+TEST_CASE("after a crash, a backup for which a request waits is sent first") {
+  rig all(3, owners(40, 0), {.bounds = {.min_window = 1, .max_window = 1}});
+  for (std::size_t key = 0; key < 40; ++key)
+    all.write(0, key, "state");
+  all.run_for(3s);
+  all[2].store.wanted = {30};
+  all.crash(0);
+  all.show_all(owners(40, 2));
+  all.run_for(300ms);
+  CHECK(all[2].store.find(30) == "state");
+  CHECK_FALSE(all.is_open(2, 20));
+}
+
 TEST_CASE("a lock that is held for minutes delays only its own segment, even after a crash") {
   rig all(3, {0, 0, 2});
   all.write(0, 0, "locked");
@@ -171,6 +184,27 @@ TEST_CASE("the larger side of a partition keeps serving while the others return"
   if (!is_accused_first) all[0].machine.on_declared_failed();
   CHECK(all.is_open(0, 0));
   CHECK(all[0].store.gates[0].is_unsure);
+}
+
+TEST_CASE("on the larger side, a segment waits as soon as the other side reports its copy") {
+  rig all(3, {0, 0});
+  all[2].is_gone = true;
+  all.show(0, {0, 0});
+  all[2].is_gone = false;
+  all[0].is_gone = all[1].is_gone = true;
+  all.show(2, {2, 9});
+  all.run_for(100ms);
+  all.write(2, 0, "from the smaller side");
+  all.holds_frames = [](auto...) { return true; };
+  all[0].is_gone = all[1].is_gone = false;
+  all.show_all({0, 0});
+  all.run_for(100ms);
+  CHECK_FALSE(all.is_open(0, 0));
+  CHECK(all.is_open(0, 1));
+  all.holds_frames = [](auto...) { return false; };
+  all.run_for(200ms);
+  CHECK(all.is_open(0, 0));
+  CHECK(all[0].store.find(0) == "from the smaller side");
 }
 
 TEST_CASE("a member that may have been replaced closes its segments") {

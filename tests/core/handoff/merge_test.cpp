@@ -117,6 +117,16 @@ TEST_CASE_METHOD(partition,
   CHECK(merged.has_conflict);
 }
 
+TEST_CASE_METHOD(partition, "an erasure that has removed an object does so on a third side too") {
+  side blind{empty, 4, 2};
+  blind.write("key", std::nullopt, 5);
+  blind.confirm();
+  merge(smaller, std::move(blind), 8, {});
+  larger.write("other", "new", 30);
+  larger.confirm();
+  CHECK(heal().empty());
+}
+
 TEST_CASE("a version vector stays small, and still covers its first changes") {
   detail::version_vector clock;
   for (std::uint64_t term = 1; term <= 100; ++term)

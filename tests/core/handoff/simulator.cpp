@@ -134,6 +134,8 @@ void simulator::request(process& at, std::size_t key, bool must_write) {
     version = checks_writes ? writes.write(held, version, erases) : ++locks_;
     at.store.write(key, erases ? std::nullopt
                                : std::optional(std::to_string(version) + std::string(key, ' ')));
+  } else if (held.found == 0 && writes.is_split) {
+    version = 0;  // This side may lack a copy, so the absence is no proof of an erasure.
   }
   if (must_write || !random.chance(1, 15)) return end_lock(at, key, version);
   post(members[at.slot], up_to(200ms),

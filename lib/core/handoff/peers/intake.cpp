@@ -170,7 +170,7 @@ void intake::advance() {
     if (!std::exchange(from.owes_reply, false)) continue;
     if (std::exchange(from.has_sent_token, false)) {
       for (const std::uint32_t segment : context_.objects.awaited()) {
-        if (!held_[segment].holds() && from.reply.urgent_size() < max_listed)
+        if (!held_[segment].is_token && from.reply.urgent_size() < max_listed)
           from.reply.add_urgent(segment);
       }
     }

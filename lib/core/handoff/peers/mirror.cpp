@@ -1,6 +1,7 @@
 #include "handoff/peers/mirror.hpp"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "handoff/peers/codec.hpp"
@@ -12,6 +13,13 @@ namespace {
 constexpr std::size_t candidate_counts[] = {2, 16};
 /// The pause after a keeper has refused a copy, because it has another, or another ring.
 constexpr milliseconds refusal_delay{20};
+
+/// How many of a segment's last deferred changes are searched for an earlier one of the same key.
+constexpr std::ptrdiff_t max_searched = 64;
+
+std::size_t size_of(const change& made) {
+  return made.key.size() + (made.object ? made.object->bytes.size() : 0);
+}
 
 constexpr auto every_commit = [](const commit&) { return true; };
 
@@ -66,14 +74,13 @@ link* mirror::plan(std::uint32_t segment) {
     if (bound.outlook == prospect::none)
       finish_commits(segment, failure(errc::no_backup), every_commit);
   }
-  // The changes of a copy that may have been replaced must not count as confirmed.
-  const bool is_trusted = at.live->belief <= trust::unsure;
-  return chosen != bound.keeper && chosen != nullptr && chosen->is_up && is_trusted ? chosen
-                                                                                    : nullptr;
+  if (chosen == nullptr || chosen == bound.keeper || !chosen->is_up) return nullptr;
+  return at.live->is_trusted() ? chosen : nullptr;
 }
 
 void mirror::list(std::uint32_t segment) {
-  if (!std::exchange(ties_[segment].is_listed, true)) unplanned_.push_back(segment);
+  if (context_.has_backups && !std::exchange(ties_[segment].is_listed, true))
+    unplanned_.push_back(segment);
 }
 
 void mirror::advance() {
@@ -94,6 +101,7 @@ void mirror::advance() {
   for (const std::uint32_t segment : std::exchange(unplanned_, {})) {
     ties_[segment].is_listed = false;
     link* const to = plan(segment);
+    if (!ties_[segment].deferred.empty()) queues_[ties_[segment].keeper->name].push_back(segment);
     if (to == nullptr) continue;
     const bool is_urgent = commits_.contains(segment) && to->backlog < context_.bounds.backlog;
     if (!is_urgent || !begin_generation(segment, *to)) queues_[to->name].push_back(segment);
@@ -103,6 +111,7 @@ void mirror::advance() {
     for (auto left = queue.size(); left > 0 && to->has_room() && context_.may_continue(); --left) {
       const std::uint32_t segment = queue.front();
       queue.pop_front();
+      if (ties_[segment].keeper == to) send_deferred(segment);
       if (plan(segment) == to && !begin_generation(segment, *to)) queue.push_back(segment);
     }
   }
@@ -139,6 +148,7 @@ bool mirror::begin_generation(std::uint32_t segment, link& to) {
 void mirror::end_generation(std::uint32_t segment, bool tells_keeper) {
   link* const keeper = std::exchange(ties_[segment].keeper, nullptr);
   ties_[segment].generation = 0;
+  take_deferred(segment);
   context_.objects.gates[segment].confirmed = 0;
   if (keeper != nullptr && tells_keeper) links_.add(*keeper, 0).set_detached(segment);
 }
@@ -146,14 +156,47 @@ void mirror::end_generation(std::uint32_t segment, bool tells_keeper) {
 void mirror::on_change(const change& made) {
   const tie& bound = ties_[made.segment];
   if (bound.keeper == nullptr) return;
-  link& to = *bound.keeper;
-  if (to.backlog >= context_.bounds.backlog) {
+  const bool must_wait = !bound.keeper->has_room() || !bound.deferred.empty();
+  if (bound.keeper->backlog + (must_wait ? deferred_bytes_ : 0) >= context_.bounds.backlog) {
     end_generation(made.segment, /*tells_keeper=*/true);
     return list(made.segment);
   }
-  const std::size_t bytes = made.key.size() + (made.object ? made.object->bytes.size() : 0);
-  encode(made, *links_.add(to, bytes).mutable_change());
-  links::expect(to, {receipt::subject::backup, made.segment, bound.generation, made.at.stamp});
+  must_wait ? defer(made) : send(made);
+}
+
+void mirror::send(const change& made) {
+  const tie& bound = ties_[made.segment];
+  encode(made, *links_.add(*bound.keeper, size_of(made)).mutable_change());
+  links::expect(*bound.keeper,
+                {receipt::subject::backup, made.segment, bound.generation, made.at.stamp});
+}
+
+void mirror::defer(const change& made) {
+  std::vector<change>& deferred = ties_[made.segment].deferred;
+  if (deferred.empty()) list(made.segment);
+  const std::ranges::subrange searched(
+      deferred.end() - std::min(std::ssize(deferred), max_searched), deferred.end());
+  const auto earlier = std::ranges::find_last(searched, made.key, &change::key).begin();
+  if (earlier != deferred.end() && !earlier->erases) {
+    deferred_bytes_ -= sizeof(change) + size_of(*earlier);
+    deferred.erase(earlier);
+  }
+  deferred_bytes_ += sizeof(change) + size_of(deferred.emplace_back(made));
+}
+
+std::vector<change> mirror::take_deferred(std::uint32_t segment) {
+  for (const change& each : ties_[segment].deferred)
+    deferred_bytes_ -= sizeof(change) + size_of(each);
+  return std::exchange(ties_[segment].deferred, {});
+}
+
+/// A change that has replaced another stands for it too, so only the last one proves anything.
+void mirror::send_deferred(std::uint32_t segment) {
+  const std::vector<change> all = take_deferred(segment);
+  if (all.empty()) return;
+  for (const change& each : all | std::views::take(all.size() - 1))
+    encode(each, *links_.add(*ties_[segment].keeper, size_of(each)).mutable_change());
+  send(all.back());
 }
 
 void mirror::on_replaced(std::uint32_t segment, bool has_lost_changes) {
@@ -216,7 +259,7 @@ void mirror::on_commit(commit&& waiting) {
   commits_.try_emplace(segment, context_.now).first->second.all.push_back(std::move(waiting));
   const std::uint64_t confirmed = context_.objects.gates[segment].confirmed;
   if (confirmed != 0) confirm(segment, confirmed - 1);
-  if (ties_[segment].keeper == nullptr) list(segment);
+  ties_[segment].keeper == nullptr ? list(segment) : send_deferred(segment);
 }
 
 void mirror::finish_commits(std::uint32_t segment, const result<>& outcome, auto is_chosen) {
@@ -253,8 +296,10 @@ void mirror::fail_commits(const failure& error) {
 
 bool mirror::is_committing(std::uint32_t segment) const {
   const auto found = commits_.find(segment);
-  return found != commits_.end() && held_[segment].live->belief <= trust::unsure &&
-         context_.now < found->second.since + context_.bounds.pause;
+  if (found == commits_.end() || context_.now >= found->second.since + context_.bounds.pause)
+    return false;
+  const live_copy& live = *held_[segment].live;
+  return live.is_trusted() || (live.belief == trust::unsure && ties_[segment].keeper != nullptr);
 }
 
 bool mirror::needs_no_other_backup(std::uint32_t segment) const {

@@ -2,6 +2,8 @@
 //
 // A keeper gets the whole copy once, and then each change. Every such beginning has a new
 // *generation*, which ends as soon as either side has a reason to doubt that the two are in step.
+// While its link has no room, changes wait here unless a commit needs them. A later change of a key
+// then replaces the earlier one, so a busy key can't build up a queue.
 #pragma once
 
 #include <cstddef>
@@ -46,6 +48,7 @@ class mirror final : public holdings::observer {
     prospect outlook = prospect::pending;
     bool needs_objects = false;  ///< The keeper has said that it lacks them.
     bool is_listed = false;      ///< It is in `unplanned_`.
+    std::vector<change> deferred{};
   };
 
   struct waiting_commits {
@@ -56,12 +59,17 @@ class mirror final : public holdings::observer {
   void on_change(const change& made) override;
   void on_commit(commit&& waiting) override;
   void on_replaced(std::uint32_t segment, bool has_lost_changes) override;
+  void on_trusted(std::uint32_t segment) override { list(segment); }
 
   link* choose_keeper(std::uint32_t segment);
   /// Returns the link on which the segment has yet to begin a generation, or null.
   link* plan(std::uint32_t segment);
   bool begin_generation(std::uint32_t segment, link& to);
   void end_generation(std::uint32_t segment, bool tells_keeper);
+  void send(const change& made);
+  void defer(const change& made);
+  void send_deferred(std::uint32_t segment);
+  std::vector<change> take_deferred(std::uint32_t segment);
   void list(std::uint32_t segment);
   void confirm(std::uint32_t segment, std::uint64_t stamp);
   void finish_commits(std::uint32_t segment, const result<>& outcome, auto is_chosen);
@@ -72,6 +80,7 @@ class mirror final : public holdings::observer {
   links& links_;
   std::vector<tie> ties_ = std::vector<tie>(held_.size());
   bool needs_plan_ = true;
+  std::size_t deferred_bytes_ = 0;
   segment_list unplanned_;
   segment_list refused_;  ///< These are planned again at `retry_at_`.
   instant retry_at_ = instant::max();

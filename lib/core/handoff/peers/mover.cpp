@@ -6,7 +6,9 @@
 namespace lifering::handoff_detail {
 
 void mover::show(std::uint32_t segment) {
-  if (held_[segment].has_backup()) held_.to_send.push_back(segment);
+  if (!held_[segment].has_backup()) return;
+  held_[segment].is_wanted = true;
+  held_.to_send.push_back(segment);
 }
 
 bool mover::is_due(std::uint32_t segment, std::string_view owner) const {
@@ -14,7 +16,7 @@ bool mover::is_due(std::uint32_t segment, std::string_view owner) const {
   const slot& at = held_[segment];
   if (at.holds()) return true;
   const link* const to = links_.find(owner);
-  return at.has_backup() && !at.is_being_shown && to != nullptr &&
+  return at.has_backup() && at.is_wanted && !at.is_being_shown && to != nullptr &&
          to->can == link::ability::current && at.shown_to != to->process;
 }
 
@@ -32,7 +34,7 @@ std::optional<std::uint32_t> mover::next_for(const std::string& owner, segment_l
   while (!urgent.empty() && context_.may_continue()) {
     const std::uint32_t segment = urgent.back();
     urgent.pop_back();
-    if (is_due(segment, owner) && held_[segment].holds() && prepare(segment)) return segment;
+    if (is_due(segment, owner) && prepare(segment)) return segment;
   }
   while (budget > 0 && !waiting.segments.empty() && context_.may_continue()) {
     --budget;
@@ -93,6 +95,7 @@ void mover::send(std::uint32_t segment, link& to) {
     links::expect(to, {receipt::subject::token, segment, held_.begin_transit(segment, to.process),
                        at.stored->objects.size()});
   } else {
+    at.is_wanted = false;
     at.is_being_shown = true;
     links::expect(to, {receipt::subject::evidence, segment, at.revision, 0});
   }

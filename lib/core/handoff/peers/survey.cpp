@@ -332,6 +332,7 @@ void survey::decide(std::uint32_t segment, finding found, bool has_equal_views) 
   if (found == finding::backup && !std::exchange(at.wants_backups, true))
     next_round_at_ = context_.now;
   at.wants_backups |= waited >= max_silence / 2;
+  if (at.live) held_.set_rival(segment, found == finding::held);
   // During a heal, the other side's holder may not have returned yet.
   const bool awaits_returns =
       at.live && roster_.has_lost_peers() &&

@@ -33,8 +33,8 @@ inline constexpr int max_listed = 64;
 
 struct limits {
   std::size_t batch = 128 << 10;  ///< A frame of this size gets no further item.
-  /// Moves and new backups wait while a link has this much unacknowledged. It adapts to the link.
-  std::size_t min_window = 128 << 10;
+  /// Moves and backups wait while a link has this much unacknowledged. It adapts to the link.
+  std::size_t min_window = 32 << 10;
   std::size_t max_window = 16 << 20;
   std::size_t backlog = 64 << 20;  ///< Beyond this, a link's backups begin again later.
   std::size_t object = max_object_size;

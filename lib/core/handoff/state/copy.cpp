@@ -32,7 +32,7 @@ class party {
       const bool yields = other.has_confirmed_ && !has_seen(theirs) && !own_.clock.is_confirmed(at);
       const bool outranks = own_.clock.is_confirmed(at) && !other.has_confirmed_;
       return !other_.clock.covers(at) && !yields &&
-             (at.stamp > theirs.dots.born.stamp || is_younger_ || outranks);
+             (has_seen(theirs) || at.stamp > theirs.dots.born.stamp || is_younger_ || outranks);
     };
     if ((has_seen_birth(theirs) || is_younger_) && removes(own_.forgotten)) return fate::erased;
     const std::uint64_t hash = own_.erasures.empty() ? 0 : history::hash_of(key);

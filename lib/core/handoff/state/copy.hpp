@@ -33,8 +33,9 @@ struct merge_result {
 
 /// Merges `theirs` into `ours` by key. Later changes have the term `next_term`.
 ///
-/// 1. An erasure removes each object that was born before it, or that is in an older, unrelated
-///    copy. But if only the erasure or only the other copy is confirmed, that one prevails.
+/// 1. An erasure removes each object that its copy has had, that was born before it, or that is in
+///    an older, unrelated copy. But if only the erasure or only the other copy is confirmed, that
+///    one prevails.
 /// 2. Of two objects, one that reflects the other's last change remains.
 /// 3. Otherwise the copy that has confirmed changes of its own prevails, then that of the larger
 ///    side, and then the object that was locked last.

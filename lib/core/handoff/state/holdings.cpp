@@ -43,7 +43,8 @@ void holdings::update(std::uint32_t segment) {
   is_unmerged ? void(unmerged_.insert(segment)) : void(unmerged_.erase(segment));
   if (!at.is_owned && at.holds()) to_send.push_back(segment);
   entrance.is_unsure = at.live && at.live->belief != trust::sure;
-  entrance.is_open = is_active && !is_unmerged;
+  if (at.live) at.live->has_rival &= at.live->belief == trust::unsure;
+  entrance.is_open = is_active && !is_unmerged && !at.live->has_rival;
   if (entrance.is_open && at.live->capturing) at.live->capturing->is_final = false;
   if (entrance.is_active != is_active) {
     const bool has_moved = !at.is_owned && !context_.cluster.owner_of(segment).empty();
@@ -61,9 +62,10 @@ void holdings::update(std::uint32_t segment) {
 
 void holdings::set_belief(std::uint32_t segment, trust belief) {
   slot& at = slots_[segment];
-  const trust before = std::exchange(at.live->belief, belief);
+  const bool was_trusted = at.live->is_trusted();
+  at.live->belief = belief;
   update(segment);
-  if (before > trust::unsure && belief <= trust::unsure) observer_->on_replaced(segment, false);
+  if (!was_trusted && at.live->is_trusted()) observer_->on_trusted(segment);
 }
 
 void holdings::distrust(trust belief, std::uint32_t side) {
@@ -78,10 +80,10 @@ void holdings::distrust(trust belief, std::uint32_t side) {
       at.waiting_since = context_.now;
     }
     if (!at.live) continue;
-    const bool has_met = belief == trust::doubted && at.live->met_at > context_.now - heal_time;
     if (belief == trust::paused) at.live->met_at.reset();
+    const bool has_met = at.live->met_at > context_.now - heal_time;
     if (belief > trust::unsure && !has_met) at.live->past.side = side;
-    set_belief(segment, std::max(at.live->belief, has_met ? trust::unsure : belief));
+    set_belief(segment, std::max(at.live->belief, has_met ? trust::met : belief));
   }
   has_new_wait = true;
 }
@@ -97,6 +99,11 @@ void holdings::report_loss_everywhere() {
     context_.objects.gates[segment].lost_at = context_.now;
     if (slots_[segment].stored) slots_[segment].stored->past.lost_at = context_.now;
   }
+}
+
+void holdings::set_rival(std::uint32_t segment, bool exists) {
+  slots_[segment].live->has_rival = exists;
+  update(segment);
 }
 
 void holdings::conclude(std::uint32_t segment) {
@@ -334,7 +341,7 @@ std::size_t holdings::integrate(std::uint32_t segment) {
     // What waits in a doubted copy was written beside the other copy's commits.
     has_lost_changes = merged.has_overridden_ours || (at.is_token && belief > trust::unsure);
     begin_serving(segment, std::move(ours->past));
-    at.live->belief = at.is_token ? std::min(belief, trust::unsure) : belief;
+    at.live->belief = at.is_token ? std::min(belief, trust::met) : belief;
     if (at.is_token) at.live->met_at = context_.now;
     for (const std::string& key : merged.altered) {
       const auto kept = ours->objects.find(key);

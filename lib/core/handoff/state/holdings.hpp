@@ -22,7 +22,8 @@ namespace lifering::handoff_detail {
 /// Whether another member may have served the keys of a live copy.
 enum class trust : std::uint8_t {
   sure,
-  unsure,   ///< Yes, but ours will prevail, so its gate is open.
+  met,      ///< Yes, and its copy has arrived. There may be further ones.
+  unsure,   ///< Yes, but its gate is open until we know of that copy.
   paused,   ///< Only if we have been declared failed.
   doubted,  ///< Yes, so the gate is closed until that copy has arrived, or can't exist.
 };
@@ -38,8 +39,14 @@ struct live_copy {
     std::map<std::string, std::string> errors{};  ///< By key.
   };
 
+  /// Whether a new keeper may confirm its changes. Both sides of a one-way fault can take
+  /// themselves for the larger one, but only a keeper that has never missed us proves that nobody
+  /// replaced us.
+  bool is_trusted() const { return belief <= trust::met; }
+
   history past;
   trust belief = trust::sure;
+  bool has_rival = false;           ///< It is `unsure`, and a peer is about to send its copy.
   std::optional<instant> met_at{};  ///< When another token last arrived.
   std::unique_ptr<capture> capturing{};
 };
@@ -49,7 +56,8 @@ struct slot {
   std::unique_ptr<copy> stored;
   bool is_owned = false;
   bool is_token = false;
-  bool is_being_shown = false;  ///< We are sending the backup to the owner.
+  bool is_wanted = false;       ///< The owner has asked for the backup,
+  bool is_being_shown = false;  ///< or we are sending it.
 
   std::uint64_t revision = 0;  ///< Changes with `stored`.
   process_id shown_to = 0;     ///< The owner that has this revision.
@@ -78,8 +86,9 @@ class holdings {
     /// Called for each change of a live copy, in order.
     virtual void on_change(const change& made) = 0;
     virtual void on_commit(commit&& waiting) = 0;
-    /// The live copy is new, has gone, has been merged, or is trusted again.
+    /// The live copy is new, has gone, or has been merged.
     virtual void on_replaced(std::uint32_t segment, bool has_lost_changes) = 0;
+    virtual void on_trusted(std::uint32_t segment) = 0;
 
    protected:
     ~observer() = default;
@@ -112,6 +121,8 @@ class holdings {
   /// Gives the copies with the belief `from` the belief `to`.
   void revise(trust from, trust to);
   void report_loss_everywhere();
+  /// Notes whether a peer has reported a copy of a segment that is live here.
+  void set_rival(std::uint32_t segment, bool exists);
   /// No peer has anything that we lack of this segment, for which we need a survey.
   void conclude(std::uint32_t segment);
 
