@@ -23,4 +23,4 @@ lifering_layer(cluster
 
 # The lookups are the only hot code here.
 target_compile_options(lifering_cluster PRIVATE $<$<CONFIG:Release>:-O1>)
-set_source_files_properties(events/published_ring.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-O2>)
+set_source_files_properties(events/published_ring.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-O3>)

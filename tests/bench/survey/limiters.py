@@ -45,7 +45,7 @@ def limiters(programs, directory, cleanup):
             "LIMIT": "1000000", "WINDOW": "1000000000", "BACKUPS": str(backups), "LIFERING_NAME": str(port), "LIFERING_CLUSTER": "survey",
             "LIFERING_SERVICE": f"{HOST}:{port}", "LIFERING_BIND": f"{HOST}:{port + 1000}", "LIFERING_CONTROL": f"{HOST}:{port + 2000}",
             "LIFERING_SEEDS": f"{HOST}:{first + 1000}", "LIFERING_KEY_FILE": KEY_FILE.name,
-            "LIFERING_LOG": "error"}) for port in ports])
+            "LIFERING_LOG": "error", "INSTANCE_IP": HOST}) for port in ports])
 
     single, replicated = {"Redis": with_store(7000, 0)}, {"Redis with a replica and WAIT": with_store(7010, 1)}
     plain = {f"rate_limiter, {count} member(s)": members(8000 + 20 * count, count, 0) for count in (1, 3, 4, 10)}

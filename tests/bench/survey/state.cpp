@@ -68,9 +68,10 @@ void backups(std::size_t size) {
                       lifering::handoff_functions<std::string>{
                           .save = [](const std::string& text) { return text; },
                           .restore = [](std::string_view text) { return std::string(text); }});
-    caches.emplace_back(nodes.emplace_back(each, lifering::cache_node_options{.replicas = 2}),
-                        "texts",
-                        [](const std::string&) -> lifering::loaded { return std::string(); });
+    caches.emplace_back(
+        nodes.emplace_back(each, lifering::cache_node_options{.replicas = 2}), "texts",
+        [](const std::string&) -> lifering::loaded { return std::string(); },
+        lifering::cache_options{.near_time = 0ms});
   }
   group.start();
   for (lifering::cache_node& each : nodes)

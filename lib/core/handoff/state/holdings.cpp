@@ -153,7 +153,8 @@ void holdings::read_journal(bool closes) {
   }
   for (commit& each : commits_)
     observer_->on_commit(std::move(each));
-  changes_.clear();
+  // Only the usual small journal is worth keeping the memory for.
+  changes_.capacity() > 256 ? void(changes_ = std::vector<change>()) : changes_.clear();
   commits_.clear();
 }
 
