@@ -44,8 +44,9 @@ if(LIFERING_BUILD_TESTS)
   # The simulators spend far more time in these targets than GCC does.
   foreach(target lifering_base lifering_ring lifering_swim lifering_wire lifering_lifecycle lifering_sim lifering_cache_shards
       lifering_handoff_machine handoff_machine_test)
-    if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND TARGET ${target})
-      target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-O2>)
+    if(CMAKE_BUILD_TYPE STREQUAL RelWithDebInfo AND TARGET ${target})
+      target_compile_options(${target} PRIVATE -O2)
+      set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
     endif()
   endforeach()
 elseif(LIFERING_BUILD_SIMULATOR)

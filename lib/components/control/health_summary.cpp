@@ -31,7 +31,7 @@ void warn_of_state_at_risk(health_report& health) {
     }
     if (condition.unprotected_keys > 0)
       unprotected.push_back(base::quoted_name(name) + " (" +
-                            base::counted(condition.unprotected_keys, "key") + ')');
+                            base::with_noun(condition.unprotected_keys, "key") + ')');
   }
   if (!losses.empty())
     health.warnings.push_back(
@@ -59,7 +59,7 @@ void warn_of_outgrown_quorum(health_report& health) {
   const std::string cause = quorums[0] == 1
                                 ? "some members have no quorum"
                                 : "a quorum of " + std::to_string(quorums[0]) +
-                                      " is no majority of " + base::counted(present, "member");
+                                      " is no majority of " + base::with_noun(present, "member");
   health.warnings.push_back(
       {"The quorum is too low.", "both sides of a partition could serve, because " + cause +
                                      "; unless this is a rollout, set the quorum to " +
@@ -93,7 +93,8 @@ std::string joined_texts(const auto& items) {
 /// Writes the headline, and the first sentences of the summary.
 void write_verdict(health_report& health) {
   const std::string count = std::to_string(health.members.size());
-  const std::string present = " (" + base::counted(health.members.size(), "member") + " present): ";
+  const std::string present =
+      " (" + base::with_noun(health.members.size(), "member") + " present): ";
   warn_of_state_at_risk(health);
   if (!health.faults.empty()) {
     health.headline = capitalized(health.headline);

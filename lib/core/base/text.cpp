@@ -102,7 +102,7 @@ std::string with_json_controls_escaped(std::string_view json) {
   return is_ascii ? std::string(json) : readable(json, {}, /*is_json=*/true);
 }
 
-std::string counted(std::uint64_t count, const std::string& noun) {
+std::string with_noun(std::uint64_t count, const std::string& noun) {
   return std::to_string(count) + ' ' + noun + (count == 1 ? "" : "s");
 }
 

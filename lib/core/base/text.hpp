@@ -28,7 +28,7 @@ std::string quoted_start(std::string_view text);
 std::string in_one_line(std::string_view text);
 
 /// As in `1 key` or `2 keys`.
-std::string counted(std::uint64_t count, const std::string& noun);
+std::string with_noun(std::uint64_t count, const std::string& noun);
 
 /// Lists items as in `a, b and c`. After ten items it only says how many more there are.
 std::string list(std::span<const std::string> items);

@@ -159,7 +159,7 @@ bool machine::has_given_up_leave() const {
 }
 
 progress machine::status() const {
-  progress state;
+  progress state{.is_in_last_zone = context_.has_backups && context_.cluster.is_in_last_zone()};
   std::size_t unsent = context_.objects.size();
   bool has_copies = false;
   for (std::uint32_t segment = 0; segment < held_.size(); ++segment) {

@@ -29,6 +29,7 @@ struct progress {
   /// Whether nothing has yet to move or to be backed up. For a draining member, also that nothing
   /// will.
   bool is_settled = false;
+  bool is_in_last_zone = false;     ///< No commit can succeed, since we may be cut off.
   std::uint64_t lost_in_drain = 0;  ///< The objects that were lost since the member last served.
   std::size_t unprotected_segments = 0;  ///< The segments here that have no backup,
   std::size_t unprotected_objects = 0;   ///< and their keys.

@@ -57,6 +57,17 @@ TEST_CASE(
   const auto& outcome = all.write(0, 0, "on the wrong side");
   all.run_for(6s);
   CHECK(outcome.value().error() == errc::timed_out);
+  CHECK(all[0].machine.status().is_in_last_zone);
+}
+
+TEST_CASE("the only survivor of three zones says that there is no backup, and doesn't wait") {
+  rig all(3, {0}, {.zones = {"a", "b", "c"}});
+  all.crash(1);
+  all.crash(2);
+  all.show_all({0});
+  const auto& outcome = all.write(0, 0, "alone");
+  all.tick();
+  CHECK(outcome.value().error() == errc::no_backup);
 }
 
 TEST_CASE("a holder that its keeper has declared failed gets nothing confirmed") {

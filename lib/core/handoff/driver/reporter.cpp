@@ -14,24 +14,24 @@ std::string what_happened(const notice& event) {
   const std::string reason = base::in_one_line(event.reason);
   switch (event.kind) {
     case notice::cause::no_holder:
-      return "begins " + base::counted(event.count, "segment") +
+      return "begins " + base::with_noun(event.count, "segment") +
              " empty, because no member has them.";
     case notice::cause::no_copy:
-      return "begins " + base::counted(event.count, "segment") +
+      return "begins " + base::with_noun(event.count, "segment") +
              " empty, because their holder has failed, and no backup is in reach.";
     case notice::cause::promoted:
-      return "continues " + base::counted(event.count, "segment") + " from their backups.";
+      return "continues " + base::with_noun(event.count, "segment") + " from their backups.";
     case notice::cause::bad_object:
       return "lost the object of " + subject + ": " + reason;
     case notice::cause::unsaved:
       return "has no backup of the object of " + subject + ": " + reason;
     case notice::cause::undelivered:
-      return "lost " + base::counted(event.count, "object") + " for " + subject + ", because " +
+      return "lost " + base::with_noun(event.count, "object") + " for " + subject + ", because " +
              reason + '.';
     case notice::cause::exception:
       return "caught an exception for the key " + subject + " in " + reason;
     default:
-      return "dropped " + base::counted(event.count, "object") +
+      return "dropped " + base::with_noun(event.count, "object") +
              ", because two members had served the same keys.";
   }
 }
@@ -102,13 +102,15 @@ component_report reporter::summarize(const progress& state, member_phase phase, 
     report.summary += ", " + std::to_string(state.unprotected_objects) + " without a backup";
   if (state.is_settled) {
     report.settled_in = phase;
+  } else if (state.is_in_last_zone) {
+    report.summary += ", commits fail until another zone returns or you run lifering force-leave";
   } else {
     report.summary += ", moving";
   }
   if (state.lost_in_drain > 0) {
     report.handoff_result =
         failure(errc::keys_lost, "the handoff map " + base::quoted(name_) + " lost " +
-                                     base::counted(state.lost_in_drain, "object"));
+                                     base::with_noun(state.lost_in_drain, "object"));
   }
   return report;
 }

@@ -39,9 +39,7 @@ mirror::mirror(context& shared, holdings& held, links& peers)
 link* mirror::choose_keeper(std::uint32_t segment) {
   const view& cluster = context_.cluster;
   const std::string& zone = cluster.self.zone;
-  // If two other zones seem to have failed, ours is probably cut off, and theirs serve our keys.
-  const bool is_cut_off = !zone.empty() && !cluster.has_other_zone &&
-                          cluster.failed_zones.size() - cluster.failed_zones.count(zone) >= 2;
+  const bool is_cut_off = cluster.is_in_last_zone();
   prospect& outlook = ties_[segment].outlook;
   outlook = is_cut_off ? prospect::unreachable : prospect::none;
   if (is_cut_off) return nullptr;

@@ -65,6 +65,13 @@ struct view {
       [](std::uint32_t, std::size_t) { return std::vector<std::string_view>(); };
   bool has_other_zone = false;           ///< Some member of the ring is not in our zone.
   std::set<std::string> failed_zones{};  ///< Those of the failed members, even if empty.
+
+  /// If two other zones seem to have failed, ours is probably cut off, and theirs serve our keys. A
+  /// member that was cut off alone would be isolated instead, and still have its peers.
+  bool is_in_last_zone() const {
+    return !self.zone.empty() && !has_other_zone && !peers.empty() &&
+           failed_zones.size() - failed_zones.count(self.zone) >= 2;
+  }
 };
 
 enum class topic : std::uint8_t { offer, chunk, survey };
