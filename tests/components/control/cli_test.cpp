@@ -312,7 +312,7 @@ TEST_CASE("uncordon overrides the quorum only until it is next met", "[long]") {
     agent second("b", {first.address()});
     REQUIRE(eventually([&] { return run_cli_at(at, {"status"}).code == 0; }));
     // Until it has served, it would instead report that it waits to start a cluster.
-    REQUIRE(eventually([&] { return !first.is_about_to_serve(); }));
+    REQUIRE(eventually([&] { return !run_cli_at(at, {"members"}).out.contains("joining"); }));
     second.kill();
     REQUIRE(eventually(lacks_quorum));
     CHECK_FALSE(owns_key());
