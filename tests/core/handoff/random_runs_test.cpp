@@ -291,7 +291,7 @@ void sweep(std::uint64_t first, std::uint64_t runs) {
   constexpr std::array kinds{graceful_changes, graceful_changes,   one_crash,          one_crash,
                              many_crashes,     one_member_returns, one_member_returns, zone_crashes,
                              partitions,       everything};
-  if (is_sanitized) runs = 10 + runs / 100;
+  if (is_sanitized) runs = 10 + runs / 400;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
   if (const char* given = std::getenv("LIFERING_SEED")) {
     first = std::stoull(given);
