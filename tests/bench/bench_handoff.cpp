@@ -22,7 +22,7 @@ struct node {
   lifering::cluster cluster;
   lifering::handoff_map<std::string> map{
       cluster,
-      {.name = "bench"},
+      {.name = "bench", .backup_wait = 0ms},
       {.save = [](const std::string& object) { return object; },
        .restore = [](std::string_view bytes) { return std::string(bytes); }}};
 };

@@ -88,7 +88,7 @@ with contextlib.ExitStack() as cleanup, concurrent.futures.ThreadPoolExecutor(50
             "LIFERING_BIND": f"{each.ip}:7946", "LIFERING_SERVICE": f"{each.ip}:8080", "LIFERING_CONTROL": f"{each.ip}:7947",
             "LIFERING_LOG": "error", "LIFERING_KEY_FILE": key_file.name, "LIFERING_CONTROL_TOKEN": TOKEN})
     eventually(lambda: all(request(each, 7947, "GET", "/ready") for each in hosts))
-    with concurrent.futures.ThreadPoolExecutor(16) as writers:
+    with concurrent.futures.ThreadPoolExecutor(100) as writers:
         assert all(writers.map(lambda key: request(first, 8080, "PUT", key=key, body=bytes(BYTES)), range(OBJECTS)))
 
     def move():
