@@ -145,6 +145,8 @@ TEST_CASE("a member below its quorum calls no handler") {
                   .response_timeout = 200ms},
                  settings);
   joining.wait();
+  // Until it has served, it would wait for a cluster, and not for its quorum.
+  REQUIRE(eventually([&] { return served.member.self().phase == member_phase::serving; }));
   peer.leave().or_throw();
   REQUIRE(eventually([&] { return served.member.self().below_quorum; }));
   CHECK(post(1, "key").status == 503);
