@@ -91,6 +91,8 @@ class Case(unittest.TestCase):
         a = Agent(self, "a", *options, *own("a"))
         others = [Agent(self, name, *options, *own(name), seed=a) for name in "bc"]
         eventually(lambda: "all 3 members" in a.get("/status")["summary"])
+        # A member that loses its quorum before it has served waits to start a cluster instead.
+        eventually(lambda: all(each["phase"] != "joining" for each in a.get("/members")["members"]))
         return a, *others
 
     def key_file(self, name, digit):

@@ -194,6 +194,7 @@ class Statements(PageCase):
         last = [self.start(name, "--quorum", "3") for name in ("first", "second", "third")][-1]
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
+        eventually(lambda: [each["phase"] for each in self.get("members")["members"]] == ["serving"] * 3)
         crash(last)
         self.await_equal(lambda: browser.text("h1"), "No key has an owner: the cluster has no quorum.")
         self.await_equal(lambda: [self.cell(name, "State") for name in ("first", "second")], ["no quorum"] * 2)
@@ -248,6 +249,7 @@ class Statements(PageCase):
 class State(PageCase):
     def start_limiters(self, **variables):
         limiters = [self.cluster.start_service(LIMITER, name, **variables) for name in ("first", "second", "third")]
+        eventually(lambda: subprocess.run(["curl", "-sfo", "/dev/null", self.url + "ready"]).returncode == 0)
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
         for number in range(60):
