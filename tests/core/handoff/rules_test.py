@@ -96,7 +96,8 @@ def main(copy):
         print("SKIPPED: this needs a static build")
         return 77
     sources = shutil.copytree(ROOT / "lib/core/handoff", copy / "handoff")
-    includes = [copy, ROOT / "lib/core", ROOT / "include", ROOT / "tests", BUILD / "lib/core/handoff/generated"]
+    generated = BUILD / "lib/core/handoff/generated"
+    includes = [copy, ROOT / "lib/core", ROOT / "include", ROOT / "tests", generated]
     compiler = [os.environ.get("CXX", "c++"), "-std=c++23", "-O1", "-w", *(f"-I{each}" for each in includes)]
     libraries = subprocess.check_output(["pkg-config", "--libs", "protobuf-lite", "spdlog"], text=True).split()
 
@@ -113,8 +114,10 @@ def main(copy):
     (copy / "main.cpp").write_text("#define CATCH_CONFIG_MAIN\n#include <catch2/catch.hpp>\n")
     for path in copy / "main.cpp", *(HERE / name for name in TESTS):
         compile_file(path)
-    for name in {rule[1] for rule in RULES}:
-        compile_file(sources / f"{name}.cpp")
+    # The library has the whole machine in one object, so none of it may come from there.
+    for path in *sources.rglob("*.cpp"), *(generated / "handoff").glob("*.pb.cc"):
+        if path.parent.name != "driver":
+            compile_file(path)
     assert tests_pass(), "the tests fail with all rules"
 
     unneeded = []
