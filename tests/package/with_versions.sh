@@ -27,7 +27,7 @@ oldest=(
 newest=(
   gxx_linux-64 cmake ninja pkg-config
   asio c-ares catch2 cli11 cpp-httplib libboost-headers libcurl libgrpc libmicrohttpd libpq libprotobuf libsodium nlohmann_json
-  spdlog toml11 xxhash zlib
+  libsqlite spdlog toml11 xxhash zlib
 )
 
 # conda-forge lacks Asio 1.18 and toml11 3.7, so they are unpacked from the packages of Debian 11 and 12. apt-get takes
