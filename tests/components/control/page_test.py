@@ -52,6 +52,10 @@ class PageCase(unittest.TestCase):
         with fetch(self.url + path) as response:
             return json.load(response)
 
+    def is_ready(self):
+        with contextlib.suppress(OSError):
+            return self.get("ready")["ready"]
+
     def await_equal(self, read, expected):
         eventually(lambda: read() == expected, lambda: f"got {read()!r}, not {expected!r}; {browser.exceptions}")
 
@@ -249,7 +253,7 @@ class Statements(PageCase):
 class State(PageCase):
     def start_limiters(self, **variables):
         limiters = [self.cluster.start_service(LIMITER, name, **variables) for name in ("first", "second", "third")]
-        eventually(lambda: subprocess.run(["curl", "-sfo", "/dev/null", self.url + "ready"]).returncode == 0)
+        eventually(self.is_ready)
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
         for number in range(60):
