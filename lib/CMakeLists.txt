@@ -9,7 +9,7 @@ add_library(lifering::lifering ALIAS lifering)
 get_property(layers GLOBAL PROPERTY LIFERING_LAYERS)
 foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
-  # Only the ring has loops that gain from -O3, which takes a quarter more time. A cold layer's own option comes later.
+  # -O2 compiles slightly faster than -O3, which the ring keeps for its lookups. A cold layer's own option comes later.
   if(NOT layer STREQUAL lifering_ring)
     target_compile_options(${layer} BEFORE PRIVATE $<$<CONFIG:Release>:-O2>)
   endif()
