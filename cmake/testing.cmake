@@ -14,6 +14,9 @@ list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 # The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.
 set(LIFERING_SHORT_THREAD_SANITIZED "cache_basics|cluster_facade|state_map")
 
+# The programs that run in virtual time, and so can leave the CPU to the tests that have deadlines.
+set(LIFERING_SIMULATORS "lifering-sim|sim_.*test|.*_machine_test|swim_random_test")
+
 # Optimizing Catch2's macros takes longer than running them, so g++ uses -Og. A build without optimization keeps its flags, for
 # the debugger.
 function(lifering_optimize_less target)
@@ -88,20 +91,27 @@ endfunction()
 
 # lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
 #
-# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its directory is one more label. The label `long` keeps it
-# out of the short suite, and the label `release` keeps it out of the full suite. It occupies a CPU
-# unless it mostly WAITS; tests/run.sh sets how many of either kind run concurrently. In a tree with
-# sanitizers its name and its labels say so, since one ctest run may cover several trees.
+# A ctest entry, which may take 600 s, 1500 s under a sanitizer, or an hour if it is a simulator. Its directory is one more label.
+# The label `long` keeps it out of the short suite, and the label `release` keeps it out of the full suite. It occupies a CPU
+# unless it mostly WAITS; tests/run.sh sets how many of either kind run concurrently. In a tree with sanitizers, one that waits
+# counts twice, and its name and its labels say so, since one ctest run may cover several trees.
 function(lifering_add_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
-  if(NOT arg_TIMEOUT AND LIFERING_SANITIZE)
+  list(GET arg_COMMAND 0 programs)
+  if(programs MATCHES "^(${LIFERING_SIMULATORS})$")
+    list(POP_FRONT arg_COMMAND)
+    list(PREPEND arg_COMMAND nice $<TARGET_FILE:${programs}>)
+    set(arg_TIMEOUT 3600)
+  elseif(NOT arg_TIMEOUT AND LIFERING_SANITIZE)
     set(arg_TIMEOUT 1500)
   elseif(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 600)
   endif()
-  set(resource processors)
-  if(arg_WAITS)
-    set(resource waiting)
+  set(resource processors:1)
+  if(arg_WAITS AND LIFERING_SANITIZE)
+    set(resource waiting:2)
+  elseif(arg_WAITS)
+    set(resource waiting:1)
   endif()
   cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME directory)
   list(APPEND arg_LABELS ${directory})
@@ -128,13 +138,12 @@ function(lifering_add_test name)
   list(REMOVE_DUPLICATES arg_LABELS)
   add_test(NAME ${name} COMMAND ${arg_COMMAND})
   set_tests_properties(${name} PROPERTIES
-    LABELS "${arg_LABELS}" TIMEOUT ${arg_TIMEOUT} RESOURCE_GROUPS ${resource}:1 ${arg_PROPERTIES})
+    LABELS "${arg_LABELS}" TIMEOUT ${arg_TIMEOUT} RESOURCE_GROUPS ${resource} ${arg_PROPERTIES})
   set_property(TEST ${name} APPEND PROPERTY SKIP_REGULAR_EXPRESSION "OK .skipped=")  # Python's unittest exits with 0 then.
   if("long" IN_LIST arg_LABELS)
     set_tests_properties(${name} PROPERTIES COST ${arg_TIMEOUT})  # ctest starts the costliest tests first.
   endif()
 
-  list(GET arg_COMMAND 0 programs)
   string(REGEX MATCHALL "TARGET_[A-Z]+:[^>]+" mentioned "${arg_COMMAND}")
   list(TRANSFORM mentioned REPLACE ".*:" "")
   foreach(program IN LISTS programs mentioned)

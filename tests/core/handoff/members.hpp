@@ -9,6 +9,7 @@
 
 #include "support/assertions/catch.hpp"
 #include "support/assertions/eventually.hpp"
+#include "support/assertions/sanitized.hpp"
 #include "support/members/log_recorder.hpp"
 
 namespace lifering_test::handoff::real_members {
@@ -65,6 +66,9 @@ struct members {
   lifering::options options_of(const std::string& name) {
     lifering::options options = network.options(name);
     options.protocol.tolerated_outage = tolerated_outage;
+    // An isolated member sends 20 rounds of pings in each interval, for which sanitized code is
+    // slow.
+    if (is_sanitized) options.protocol.probe_interval = 600ms;
     options.placement.segment_bits = segment_bits;
     options.level = lifering::log_level::warning;
     options.log = log.sink();
@@ -83,12 +87,13 @@ struct members {
       REQUIRE(eventually([&] { return each->cluster.ring().size() == group.size(); }));
   }
 
-  /// Locks the key on whichever of these members has it.
+  /// Locks the key on whichever of these members has it. A busy machine can isolate one briefly.
   static text_lock lock(const std::vector<node*>& group, const std::string& key) {
     for (const auto end = steady_clock::now() + patience; steady_clock::now() < end;) {
       for (node* each : group) {
         auto held = each->map->lock(key, patience);
-        if (held.error() != errc::not_owner) return std::move(held).or_throw();
+        if (held.error() != errc::not_owner && held.error() != errc::unreachable)
+          return std::move(held).or_throw();
       }
       std::this_thread::sleep_for(1ms);
     }
@@ -117,9 +122,16 @@ struct members {
         total += each->metric(name);
       return total;
     };
-    REQUIRE(eventually([&] {
+    const bool are_complete = eventually([&] {
       return sum("handoff_segments_unprotected") == 0 && sum("handoff_backups") == objects;
-    }));
+    });
+    for (node* each : group) {
+      UNSCOPED_INFO(each->cluster.ring().size()
+                    << " in the ring, " << each->metric("handoff_entries") << " objects, "
+                    << each->metric("handoff_backups") << " backups, "
+                    << each->metric("handoff_segments_unprotected") << " unprotected segments");
+    }
+    REQUIRE(are_complete);
   }
 
   std::chrono::milliseconds tolerated_outage = 1min;  ///< A busy machine must not cause a failure.
