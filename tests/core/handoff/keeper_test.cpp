@@ -111,6 +111,61 @@ TEST_CASE("a replaced holder that takes its side for the larger one gets nothing
   CHECK(outcome.value().error() == errc::timed_out);
 }
 
+TEST_CASE("a holder that has never heard of the backup can't overwrite it") {
+  rig all(3, {0});
+  all.write(0, 0, "committed");
+  all.run_for(100ms);
+  all[0].is_stopped = true;
+  all[1].phase = member_phase::draining;  // Member 2 therefore forgets it, and later has no doubt.
+  all.show(2, {0});
+  all[0].is_gone = all[1].is_gone = true;
+  all.show(2, {2});
+  all.run_for(100ms);
+  all.write(2, 1, "from the new holder");
+  all[1].phase = member_phase::serving;
+  all[1].is_gone = false;
+  all.show(2, {2});
+  all[0].is_gone = false;
+  all.show(1, {2});
+  all.run_for(500ms);
+  all.crash(0);
+  all.show_all({2});
+  all.run_for(1s);
+  CHECK(all[2].store.find(0) == "committed");
+  CHECK(all[2].store.find(1) == "from the new holder");
+}
+
+TEST_CASE("a token that lacks the receiver's backup is merged with it") {
+  rig all(3, {0});
+  all.write(0, 0, "in the backup");
+  all.run_for(100ms);
+  all.crash(0);
+  all[1].is_gone = true;
+  all.show(2, {2});
+  all.run_for(100ms);
+  all.write(2, 1, "in the token");
+  all[1].is_gone = false;
+  all.show_all({1});
+  all.run_for(5s);
+  CHECK(all[1].store.find(0) == "in the backup");
+  CHECK(all[1].store.find(1) == "in the token");
+}
+
+TEST_CASE("a backup replaces no holder that its keeper still sees") {
+  rig all(3, {0});
+  all.write(0, 0, "state");
+  all[0].is_gone = true;
+  all.show(2, {2});
+  all[0].is_gone = false;
+  all.show(1, {2});
+  all.run_for(1s);
+  CHECK_FALSE(all.is_open(2, 0));
+  all.crash(0);
+  all.show_all({2});
+  all.run_for(1s);
+  CHECK(all[2].store.find(0) == "state");
+}
+
 TEST_CASE("a leave waits until the objects and the backups that it has have two other copies") {
   const std::size_t leaver = GENERATE(0U, 1U);
   rig all(3, {0});
@@ -128,8 +183,11 @@ TEST_CASE("a leave waits until the objects and the backups that it has have two 
 
 TEST_CASE("a commit succeeds although its segment begins to move") {
   rig all(3, {0});
+  all.holds_frames = [](std::size_t from, std::size_t) { return from == 1; };
   const auto& outcome = all.write(0, 0, "state");
   all.show_all({2});
+  all.run_for(200ms);
+  all.holds_frames = [](auto...) { return false; };
   all.run_for(200ms);
   CHECK(outcome.value());
   CHECK(all[2].store.find(0) == "state");

@@ -98,6 +98,37 @@ TEST_CASE("a segment that passes between two responses of one round is not taken
   CHECK(all[0].store.find(0) == "state");
 }
 
+TEST_CASE("a segment closes when it has another owner, although a lock keeps it here") {
+  rig all(2, {0});
+  all[0].store.lock(0);
+  all.show_all({1});
+  all.run_for(100ms);
+  CHECK_FALSE(all.is_open(0, 0));
+  CHECK_FALSE(all.is_open(1, 0));
+}
+
+TEST_CASE("objects stay with their sender until the receiver knows that it owns them") {
+  rig all(2, {0}, {.has_backups = false});
+  all.write(0, 0, "state");
+  all.show(0, {1});
+  all.run_for(1s);
+  CHECK(all[1].machine.counts().received == 0);
+  all.show(1, {1});
+  all.run_for(1s);
+  CHECK(all[1].store.find(0) == "state");
+}
+
+TEST_CASE("a sender counts the objects as lost whose owner never responds over TCP") {
+  rig all(2, owners(10, 0), {.bounds = {.min_window = 1, .max_window = 1}, .has_backups = false});
+  all.write(0, 9, "state");
+  all.holds_frames = [](auto...) { return true; };
+  all.show_all(owners(10, 1));
+  all.run_for(detail::max_silence - 1s);
+  CHECK(all[0].machine.counts().lost == 0);
+  all.run_for(2s);
+  CHECK(all[0].machine.counts().lost == 1);
+}
+
 TEST_CASE("a delayed token doesn't make a loss seem more recent") {
   rig all(2, {0});
   const milliseconds created = all.lost_at(0, 0);
@@ -247,6 +278,18 @@ TEST_CASE("a round from before a doubt doesn't end it") {
   if (doubts_again) all[0].machine.on_declared_failed();
   all.complete(round);
   CHECK(all.is_open(0, 0) != doubts_again);
+}
+
+TEST_CASE("each doubt gives silent peers the full time to respond") {
+  rig all(2, {0});
+  all.is_lost = [](auto...) { return true; };
+  for (int doubt = 0; doubt < 2; ++doubt) {
+    all[0].machine.on_declared_failed();
+    all.run_for(detail::max_silence - 1s);
+    CHECK_FALSE(all.is_open(0, 0));
+  }
+  all.run_for(2s);
+  CHECK(all.is_open(0, 0));
 }
 
 TEST_CASE("a drain waits for a peer that has yet to hear of an earlier return") {

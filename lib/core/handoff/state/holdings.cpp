@@ -75,10 +75,7 @@ void holdings::distrust(trust belief, std::uint32_t side) {
       at.stored->past.is_doubted = true;
       at.stored->past.side = side;
     }
-    if (at.wait != 0) {  // What the peers have reported so far is outdated.
-      at.wait = ++context_.last_id;
-      at.waiting_since = context_.now;
-    }
+    at.waiting_since = context_.now;
     if (!at.live) continue;
     if (belief == trust::paused) at.live->met_at.reset();
     const bool has_met = at.live->met_at > context_.now - heal_time;
