@@ -5,10 +5,14 @@ add_custom_target(short_tests)
 add_custom_target(all_tests)
 add_custom_target(release_tests)
 
-# The tests that the full suite repeats under the sanitizers: the main tests of the libraries' threads and sockets, the fuzzers
-# and the random scenarios. The release suite runs the other tests under the sanitizers.
-set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_requests cache_basics cache_callbacks cache_drivers cache_node cluster_facade
-  components control_stop "fuzz_[a-z_]+" grpc handoff_machine handoff_map http net ownership run sim.sweep state_map stress)
+# The tests that the full suite repeats under a sanitizer; the release suite repeats the others. AddressSanitizer gets the code
+# that reads outside input, and ThreadSanitizer, which also reports a use after free, gets the libraries' threads.
+if(LIFERING_SANITIZE MATCHES thread)
+  set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_requests cache_basics cache_callbacks cache_drivers
+    cache_node cluster_facade components control_stop handoff_map http net ownership run state_map stress)
+else()
+  set(LIFERING_ALWAYS_SANITIZED "fuzz_[a-z_]+" handoff_machine handoff_map http.encryption http.handler http.router net sim.sweep)
+endif()
 list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 
 # The short suite under ThreadSanitizer, which every pull request runs. Each further program adds minutes of compilation.
@@ -68,7 +72,8 @@ endfunction()
 # lifering_add_cases(<name> <program> <Catch2 filter> <sources> <argument of lifering_add_test>...)
 #
 # The entry <name>.long for the cases of these sources that have the tag [long], and <name> for the others. Catch2
-# runs hidden cases, which have the tag [.], as soon as there is any filter, so the filter has to exclude them.
+# runs hidden cases, which have the tag [.], as soon as there is any filter, so the filter has to exclude them. A
+# component's simulator has all of its seeds only in a third entry, <name>.release.
 function(lifering_add_cases name program filter sources)
   set(text "")
   foreach(source IN LISTS sources)
@@ -84,7 +89,10 @@ function(lifering_add_cases name program filter sources)
   if(NOT count EQUAL long_count)
     lifering_add_test(${name} ${run} "${filter}~[long]~[.]" ${some_must_run} ${ARGN})
   endif()
-  if(long_count GREATER 0)
+  if(long_count GREATER 0 AND program MATCHES "^(cache|handoff|ownership)_machine_test$" AND NOT LIFERING_SANITIZE)
+    lifering_add_test(${name}.long ${run} "${filter}[long]" ${some_must_run} ENVIRONMENT LIFERING_FEW_SEEDS=1 ${ARGN} LABELS long)
+    lifering_add_test(${name}.release ${run} "${filter}[long]" ${some_must_run} ${ARGN} LABELS release)
+  elseif(long_count GREATER 0)
     lifering_add_test(${name}.long ${run} "${filter}[long]" ${some_must_run} ${ARGN} LABELS long)
   endif()
 endfunction()
@@ -171,9 +179,5 @@ function(lifering_check_headers)
   target_compile_definitions(headers_alone PRIVATE ASIO_NO_EXCEPTIONS ASIO_NO_TYPEID slots= signals=public)
   target_link_libraries(headers_alone PRIVATE lifering::asio lifering_development)
   set_target_properties(headers_alone PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF UNITY_BUILD OFF)
-  if(LIFERING_SANITIZE)
-    add_dependencies(release_tests headers_alone)
-  else()
-    add_dependencies(all_tests headers_alone)
-  endif()
+  add_dependencies(release_tests headers_alone)
 endfunction()

@@ -8,6 +8,7 @@
 #include "simulator.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/sanitized.hpp"
+#include "support/assertions/seed_range.hpp"
 
 namespace lifering_test::holders {
 
@@ -22,13 +23,9 @@ class traced_simulator : public simulator {
   const std::uint64_t seed_;
 };
 
-/// LIFERING_SEED replays one run, and LIFERING_RUNS sets the number of runs.
 inline void with_seeds(std::uint64_t runs, void (*scenario)(simulator&)) {
-  std::uint64_t first = 1;
   if (is_sanitized) runs = 1 + runs / 20;
-  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
-  if (const char* given = std::getenv("LIFERING_SEED")) first = std::stoull(given), runs = 1;
-  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
+  for (const std::uint64_t seed : seed_range(1, runs)) {
     INFO("LIFERING_SEED=" << seed);
     traced_simulator world(seed);
     REQUIRE_NOTHROW(scenario(world));

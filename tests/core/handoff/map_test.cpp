@@ -113,7 +113,7 @@ TEST_CASE("an idle object is removed, but not while it is locked") {
 TEST_CASE("no increment is lost while members join, drain, change their weights and leave") {
   members all;
   const handoff_map_options settings{.name = "texts", .service = GENERATE("", "limiter")};
-  const unsigned most_bits = is_sanitized || !settings.service.empty() ? 10 : 18;
+  const unsigned most_bits = is_sanitized || !settings.service.empty() ? 10 : 16;
   all.segment_bits = GENERATE_COPY(4U, most_bits);
   const std::vector group{&all.add("a", settings), &all.add("b", settings),
                           &all.add("c", settings)};

@@ -1,12 +1,12 @@
 // The guarantee of handoff_map under random schedules. LIFERING_SEED replays one run.
 #include <algorithm>
-#include <cstdlib>
 #include <numeric>
 #include <span>
 
 #include "simulator.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/sanitized.hpp"
+#include "support/assertions/seed_range.hpp"
 
 namespace lifering_test::handoff::random_runs {
 namespace {
@@ -292,19 +292,15 @@ void sweep(std::uint64_t first, std::uint64_t runs) {
                              many_crashes,     one_member_returns, one_member_returns, zone_crashes,
                              partitions,       everything};
   if (is_sanitized) runs = 10 + runs / 400;
-  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
-  if (const char* given = std::getenv("LIFERING_SEED")) {
-    first = std::stoull(given);
-    runs = 1;
-  }
+  const auto seeds = seed_range(first, runs);
   std::uint64_t commits = 0;
-  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
+  for (const std::uint64_t seed : seeds) {
     INFO("LIFERING_SEED=" << seed);
     simulator world(seed);
     CHECK_NOTHROW((seed % 50 == 7 ? blocked_link : kinds[seed % kinds.size()])(world));
     commits += world.commits;
   }
-  CHECK(commits >= 10 * (runs - 1));
+  CHECK(commits >= 10 * (seeds.size() - 1));
 }
 
 TEST_CASE("objects follow their keys, and every loss is reported, under random schedules") {

@@ -2,11 +2,11 @@
 #pragma once
 
 #include <algorithm>
-#include <cstdlib>
 
 #include "simulator.hpp"
 #include "support/assertions/catch.hpp"
 #include "support/assertions/sanitized.hpp"
+#include "support/assertions/seed_range.hpp"
 
 namespace lifering_test {
 
@@ -25,13 +25,8 @@ struct differing_hosts {
 inline void sweep(std::uint64_t first, std::uint64_t runs,
                   std::initializer_list<void (*)(std::uint64_t)> kinds) {
   if (is_sanitized) runs = 1 + runs / 200;
-  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
-  if (const char* given = std::getenv("LIFERING_SEED")) {
-    first = std::stoull(given);
-    runs = 1;
-  }
   const differing_hosts variety;
-  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
+  for (const std::uint64_t seed : seed_range(first, runs)) {
     INFO("LIFERING_SEED=" << seed);
     for (const auto run : kinds) {
       INFO("kind of run: " << std::ranges::find(kinds, run) - kinds.begin());
