@@ -6,7 +6,7 @@
 // keep a watch only if both ends see the same addresses and ports.
 //
 // Evidence: the scenarios crash-seen-by-watcher and leave-is-no-exit and firewall-resets and
-// proxy-restarts.
+// proxy-restarts and watcher-misses-a-leave.
 #pragma once
 
 #include <cstdint>
