@@ -5,13 +5,13 @@ add_custom_target(short_tests)
 add_custom_target(all_tests)
 add_custom_target(release_tests)
 
-# The tests that the full suite repeats under a sanitizer; the release suite repeats the others. AddressSanitizer gets the code
-# that reads outside input, and ThreadSanitizer, which also reports a use after free, gets the libraries' threads.
+# The tests that the full suite repeats under a sanitizer; the release suite repeats the others. AddressSanitizer gets the fuzzers
+# and the random runs, and ThreadSanitizer, which also reports a use after free, gets the libraries' threads.
 if(LIFERING_SANITIZE MATCHES thread)
   set(LIFERING_ALWAYS_SANITIZED asio balancer cache.loader cache.stop_with_requests cache_basics cache_callbacks cache_drivers
     cache_node cluster_facade components control_stop handoff_map http net ownership run state_map stress)
 else()
-  set(LIFERING_ALWAYS_SANITIZED "fuzz_[a-z_]+" handoff_machine handoff_map http.encryption http.handler http.router net sim.sweep)
+  set(LIFERING_ALWAYS_SANITIZED "fuzz_[a-z_]+" handoff_machine handoff_map sim.sweep)
 endif()
 list(JOIN LIFERING_ALWAYS_SANITIZED "|" LIFERING_ALWAYS_SANITIZED)
 

@@ -146,9 +146,10 @@ TEST_CASE("control requests leak no file descriptors, on the target member or on
   };
   request_all_routes();
   const auto before = descriptors();
-  for (int round = 0; round < 4; ++round)
+  constexpr int ends_of_watches = 4;  // They may open only now.
+  for (int round = 0; round < 2 * ends_of_watches; ++round)
     request_all_routes();
-  CHECK(eventually([&] { return descriptors() <= before; }));
+  CHECK(eventually([&] { return descriptors() <= before + ends_of_watches; }));
 }
 
 TEST_CASE("a POST that came through a proxy is rejected, whichever forwarding header it has",
