@@ -109,7 +109,8 @@ struct handoff_map_stats {
   std::size_t entries = 0;     ///< The number of keys that have an object, a lock or a request.
   std::uint64_t sent = 0;      ///< The objects that other members have accepted from this one.
   std::uint64_t received = 0;  ///< The objects that have arrived from other members.
-  /// The objects that this member has had to drop. Nobody can count those of a crashed member.
+  /// The objects that this member has had to drop. Nobody can count those of a crashed member, and
+  /// only the result of a leave counts those that it has left here.
   std::uint64_t lost = 0;
   std::size_t unprotected = 0;  ///< The keys here that have no backup, unless `backups` is 0.
 };

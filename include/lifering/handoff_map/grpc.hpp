@@ -85,7 +85,8 @@ class locking_call final : public Call {
 /// map yields RESOURCE_EXHAUSTED.
 ///
 /// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
-/// fails, the status is DEADLINE_EXCEEDED or UNKNOWN.
+/// fails, the status is DEADLINE_EXCEEDED or UNKNOWN. If the handler ends the lock itself, the
+/// response doesn't wait.
 template <class T, class Request, class Response, class Handler>
 [[nodiscard]] grpc::ServerUnaryReactor* grpc_dispatch(
     grpc_router& router, handoff_map<T>& map, grpc::CallbackServerContext* context,

@@ -3,8 +3,7 @@
 //
 //     const lifering::http_router router(cluster, {
 //         .key = tenant,
-//         .handler = lifering::http_dispatch(tenants, [](const lifering::http_request&, auto& held)
-//         {
+//         .handler = lifering::http_dispatch(tenants, [](const auto& request, auto& held) {
 //           return lifering::http_response{.body = std::to_string(++held.get_or_emplace().count)};
 //         })});
 #pragma once
@@ -45,7 +44,8 @@ void execute(const http_call& call, handoff_lock<T>& held, auto& function) {
 /// the status is 500.
 ///
 /// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
-/// fails, the status is 504 or 500, and the change may or may not remain.
+/// fails, the status is 504 or 500, and the change may or may not remain. If the function ends the
+/// lock itself, the response doesn't wait.
 ///
 /// A request whose key has moved is routed again. An empty key gets status 400, and any other error
 /// of handoff_map::lock() gets 503 with the header `Lifering-Not-Executed`.
