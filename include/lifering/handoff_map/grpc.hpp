@@ -80,13 +80,11 @@ class locking_call final : public Call {
 /// Executes a unary call of the callback API on the member that has its key in `map`, which must
 /// outlive the gRPC server. Never blocks. Your method must return the result.
 ///
-/// That member calls `grpc::Status handler(handoff_lock<T>&)` once, possibly after your method has
-/// returned, so capture its arguments by value. The handler must neither block nor throw. A full
-/// map yields RESOURCE_EXHAUSTED.
+/// That member calls `grpc::Status handler(handoff_lock<T>&)` once, possibly later, so capture by
+/// value. The handler must not block, throw or end the lock. The response waits for
+/// handoff_lock::commit(), unless no member can keep a backup.
 ///
-/// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
-/// fails, the status is DEADLINE_EXCEEDED or UNKNOWN. If the handler ends the lock itself, the
-/// response doesn't wait.
+/// Errors: RESOURCE_EXHAUSTED for a full map; DEADLINE_EXCEEDED or UNKNOWN for a failed commit.
 template <class T, class Request, class Response, class Handler>
 [[nodiscard]] grpc::ServerUnaryReactor* grpc_dispatch(
     grpc_router& router, handoff_map<T>& map, grpc::CallbackServerContext* context,

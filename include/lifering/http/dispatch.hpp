@@ -39,16 +39,11 @@ void execute(const http_call& call, handoff_lock<T>& held, auto& function) {
 }  // namespace http_detail
 
 /// Returns an http_options::handler that locks each request's key in `map`, which must outlive the
-/// router, and calls `http_response function(const http_request&, handoff_lock<T>&)` once. The
-/// function runs on the router's thread, and must not block. If it throws, its changes remain, and
-/// the status is 500.
+/// router, and calls `function` once. That must neither block nor end the lock. The response waits
+/// for handoff_lock::commit(), unless no member can keep a backup.
 ///
-/// The response waits for handoff_lock::commit(), unless no member can keep a backup. If the commit
-/// fails, the status is 504 or 500, and the change may or may not remain. If the function ends the
-/// lock itself, the response doesn't wait.
-///
-/// A request whose key has moved is routed again. An empty key gets status 400, and any other error
-/// of handoff_map::lock() gets 503 with the header `Lifering-Not-Executed`.
+/// An empty key gets status 400, and a failed lock 503 with `Lifering-Not-Executed`. After an
+/// exception (500) or a failed commit (500 or 504), the change may remain.
 template <class T, class Function>
   requires std::is_invocable_r_v<http_response, Function&, const http_request&, handoff_lock<T>&>
 std::function<void(http_call)> http_dispatch(handoff_map<T>& map, Function function) {
