@@ -28,7 +28,7 @@ GOSSIP = {name: f"{HOST}:{7001 + number}" for number, name in enumerate("abc")}
 GRPC = {name: f"{HOST}:{9001 + number}" for number, name in enumerate("abc")}
 CALLERS = 16
 
-Call = collections.namedtuple("Call", "caller method began member error")
+Call = collections.namedtuple("Call", "caller method member error")
 
 
 def invoke(channel, method, key):
@@ -50,10 +50,9 @@ class Load:
     def call(self, channel, caller):
         method = ("Write", "Read")[caller % 2]
         for number in itertools.count():
-            began = time.monotonic()
             future = invoke(channel, method, f"key-{caller}-{number}")
             error = future.exception()
-            self.calls.append(Call(caller, method, began, None if error else future.result(), error))
+            self.calls.append(Call(caller, method, None if error else future.result(), error))
             if self.must_end.wait(0.01):
                 return
 
@@ -134,38 +133,28 @@ class Routing(unittest.TestCase):
     def test_rolling_restart_with_tls_fails_no_call(self):
         self.rolling_restart("tls")
 
-    def crash_and_rejoin(self, mode):
-        """Returns the calls that failed because of the crash, and those that failed after the rejoin."""
-        self.start_cluster(mode)
+    def test_crash_fails_only_writes_that_were_sent_and_rejoin_fails_no_call(self):
+        self.start_cluster("router")
         load = self.start_load("ab")
+        freeze(self.processes["c"], True)  # A crash is known within milliseconds, so only calls that already wait for c meet it.
+        time.sleep(0.3)
         self.processes["c"].kill()
         self.processes["c"].wait()
-        exited = time.monotonic()
+        rejoin = time.monotonic() + DOWNTIME
         load.wait_for("ab")
-        after_crash, stuck = load.end(f"kill -9, {mode}")
-        print(f"  {sum(call.began > exited for call in after_crash)} of the failed calls began after the process had exited")
+        failed, stuck = load.end("kill -9, router")
         self.assertEqual(stuck, 0)
-
-        load = Load(self.cleanup, self.cleanup.enter_context(self.connect("ab")))
-        time.sleep(max(exited + DOWNTIME - time.monotonic(), 0))  # Lets the reconnect backoff grow.
-        self.start_member("c")
-        load.wait_for("abc")
-        after_rejoin, stuck = load.end(f"rejoin after {DOWNTIME:g} s, {mode}")
-        self.assertEqual(stuck, 0)
-        return after_crash, after_rejoin
-
-    def test_crash_fails_only_writes_that_were_sent_and_rejoin_fails_no_call(self):
-        after_crash, after_rejoin = self.crash_and_rejoin("router")
-        for call in after_crash:
+        for call in failed:
             self.assertEqual((call.method, call.error.code()), ("Write", grpc.StatusCode.UNAVAILABLE))
             self.assertIn("the call to member c was interrupted", call.error.details())
         # A connection can lose one call of each caller, and the load has connections through two members.
-        self.assertLessEqual(max(collections.Counter(call.caller for call in after_crash).values(), default=0), 2)
-        self.assertEqual(after_rejoin, [])
+        self.assertLessEqual(max(collections.Counter(call.caller for call in failed).values(), default=0), 2)
 
-    def test_without_the_router_a_crash_fails_reads(self):
-        after_crash, _ = self.crash_and_rejoin("manual")
-        self.assertIn("Read", {call.method for call in after_crash})
+        load = Load(self.cleanup, self.cleanup.enter_context(self.connect("ab")))
+        time.sleep(max(rejoin - time.monotonic(), 0))  # Lets the reconnect backoff grow.
+        self.start_member("c")
+        load.wait_for("abc")
+        self.assertEqual(load.end(f"rejoin after {DOWNTIME:g} s, router"), ([], 0))
 
     def hang(self, mode):
         self.start_cluster(mode)
@@ -187,9 +176,13 @@ class Routing(unittest.TestCase):
         self.assertEqual(stuck, 0)
         self.assertEqual({(call.method, call.error.code()) for call in failed}, {("Write", grpc.StatusCode.UNAVAILABLE)})
 
-    def test_without_the_router_a_hung_member_leaves_calls_stuck(self):
-        _, stuck = self.hang("manual").end("hang, manual", patience=3)
+    def test_without_the_router_a_hung_member_leaves_calls_stuck_and_its_crash_fails_reads(self):
+        load = self.hang("manual")
+        _, stuck = load.end("hang, manual", patience=3)
         self.assertGreater(stuck, 0)
+        self.processes["c"].kill()
+        failed, _ = load.end("kill -9, manual")
+        self.assertIn("Read", {call.method for call in failed})
 
 
 unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2, warnings="ignore")
