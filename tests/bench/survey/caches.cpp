@@ -13,7 +13,7 @@ void calls(std::deque<lifering::cache_node>& nodes, std::size_t size, const std:
   const std::string of = with(size, "B") + how;
   const auto load = [&](const std::string&) -> lifering::loaded { return value; };
   lifering::cache ours(nodes[0], of, load, {.near_time = 0ms});
-  lifering::cache theirs(nodes[1], of, load);
+  lifering::cache theirs(nodes[1], of, load, {.near_time = 0ms});
   const bool is_large = size > 100'000;
   const std::size_t count = is_large ? 16 : 200;
   const std::vector<std::string> values(count, value);

@@ -89,12 +89,13 @@ void backups(std::size_t size) {
   const job set{"the cache's set() with 2 replicas", 1000,
                 [&](std::size_t i) { caches[0].set(own[i % own.size()], value).or_throw(); }};
   const std::string of = with(size, "B");
+  const std::size_t calls = size > 1000 ? 1000 : 10'000;
   row({"handoff_map, commit()" + of, 1000, [&](std::size_t i) { change(i).commit().or_throw(); }},
       set);
   row({"handoff_map, end of a blocking lock" + of, 1000, [&](std::size_t i) { use(change(i)); }},
       set);
   std::counting_semaphore<> places(32);
-  row({"handoff_map, 32 commits at a time" + of, 10'000,
+  row({"handoff_map, 32 commits at a time" + of, calls,
        [&](std::size_t i) {
          places.acquire();
          maps[0].lock(own[i % own.size()], [&](auto held) {
@@ -109,7 +110,7 @@ void backups(std::size_t size) {
   row({"handoff_map with a backup, peek()" + of, key_count,
        [&](std::size_t i) { use(lock(i).peek()); }},
       yardstick);
-  row({"handoff_map with a backup, unchanged value()" + of, key_count,
+  row({"handoff_map with a backup, unchanged value()" + of, calls,
        [&](std::size_t i) { use(lock(i).get_or_emplace(size, 'v')); }},
       yardstick);
   row({"handoff_map, for_each(), each object" + of, 10 * own.size(),
