@@ -124,10 +124,12 @@ void machine::advance() {
   held_.read_journal();
   if (intake_.take_new_evidence()) survey_.hurry();
   survey_.advance();
-  held_.advance();
-  if (roster_.is_healing() && held_.awaited() == 0) roster_.end_heal();
+  // Time is short in a heal, so what requests wait for comes first, here and on other members.
+  held_.merge_awaited();
   audit_.advance();
   mover_.advance();
+  held_.advance();
+  if (roster_.is_healing() && held_.awaited() == 0) roster_.end_heal();
   legacy_sender_.advance();
   legacy_receiver_.advance();
   mirror_.advance();

@@ -238,6 +238,34 @@ TEST_CASE("on the larger side, a segment waits as soon as the other side reports
   CHECK(all[0].store.find(0) == "from the smaller side");
 }
 
+TEST_CASE("in a heal, a busy member sends and merges first what requests wait for") {
+  constexpr std::size_t share = 200, last = 3 * share - 1;
+  owners healed(3 * share, 0), larger_side(3 * share, 1);
+  std::fill(healed.begin() + share, healed.end(), 1);
+  for (owners* const ring : {&healed, &larger_side})
+    std::fill(ring->end() - share, ring->end(), 2);
+  rig all(3, healed, {.has_backups = false});
+  all[0].is_gone = true;
+  all.show(1, larger_side);
+  all.show(2, larger_side);
+  all[0].is_gone = false;
+  all[1].is_gone = all[2].is_gone = true;
+  all.show(0, owners(3 * share, 0));
+  all.run_for(1s);
+  all.write(0, last, "from the smaller side");
+  all.write(1, share - 1, "from the larger side");
+
+  all[0].steps_per_tick = 5;
+  all[0].store.wanted = {share - 1};
+  all[2].store.wanted = {last};
+  all[1].is_gone = all[2].is_gone = false;
+  all.show_all(healed);
+  all.run_for(100ms);
+  CHECK(all[2].store.find(last) == "from the smaller side");
+  CHECK(all[0].store.find(share - 1) == "from the larger side");
+  CHECK_FALSE(all.is_open(0, share - 2));
+}
+
 TEST_CASE("a member that may have been replaced closes its segments") {
   rig all(3, {0});
   SECTION("when it is isolated") {

@@ -37,7 +37,8 @@ struct rig {
                    .objects = store,
                    .last_id = index << 32,
                    .has_backups = given.has_backups,
-                   .bounds = given.bounds}),
+                   .bounds = given.bounds,
+                   .has_time = [this] { return ++steps <= steps_per_tick; }}),
           zone(given.zones.empty() ? "" : given.zones[index]),
           has_backups(given.has_backups) {}
 
@@ -48,8 +49,10 @@ struct rig {
     member_phase phase = member_phase::serving;
     std::uint64_t incarnation = 0;
     bool is_isolated = false;
-    bool is_gone = false;     ///< From the views that show() makes.
-    bool is_stopped = false;  ///< It neither runs nor responds.
+    bool is_gone = false;                   ///< From the views that show() makes.
+    bool is_stopped = false;                ///< It neither runs nor responds.
+    std::size_t steps_per_tick = SIZE_MAX;  ///< How many segments it has time to save or restore.
+    std::size_t steps = 0;
   };
 
   struct query {
@@ -119,6 +122,7 @@ struct rig {
   void tick() {
     now += 10ms;
     for (member& each : members) {
+      each.steps = 0;
       each.store.wall_time = static_cast<std::uint64_t>(now.count()) * 1000;
       if (!each.is_stopped) each.machine.set_time(now, each.store.wall_time);
     }

@@ -153,8 +153,8 @@ class handoff_driver final : public driver,
   }
 
   void step() {
-    slice_end_ = now_ + time_slice;
     channels_.read();
+    slice_end_ = steady_now() + time_slice;
     do {
       machine_.advance();
       for (link_action& each : machine_.take_actions())

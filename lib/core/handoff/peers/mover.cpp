@@ -57,16 +57,22 @@ void mover::advance() {
   // A pause can outlast the ring that it was for, and then its member.
   std::erase_if(queues_,
                 [this](const auto& each) { return !context_.cluster.peers.contains(each.first); });
+  std::vector<std::pair<link*, std::size_t>> turns;  // Each link with its budget.
   for (auto& [owner, waiting] : queues_) {
     link& to = links_.need(owner);
     // That owner serves its keys without our objects, so they must never be used again.
     if (to.can == link::ability::no_map) abandon(owner, /*keeps=*/false, "it has no such map");
     if (is_cut_off_from(owner)) abandon(owner, /*keeps=*/true, "it doesn't respond over TCP");
-    for (std::size_t budget = waiting.segments.size(); to.has_room();) {
-      const auto segment = next_for(owner, to.urgent, budget);
-      if (!segment) break;
-      send(*segment, to);
-    }
+    turns.emplace_back(&to, waiting.segments.size());
+  }
+  // A peer names its urgent segments only when it gets one, so no link may wait for the others.
+  while (!turns.empty()) {
+    std::erase_if(turns, [this](auto& turn) {
+      auto& [to, budget] = turn;
+      const auto segment = to->has_room() ? next_for(to->name, to->urgent, budget) : std::nullopt;
+      if (segment) send(*segment, *to);
+      return !segment;
+    });
   }
   std::erase_if(queues_, [this](const auto& each) {
     return each.second.segments.empty() && context_.now >= each.second.paused_until;

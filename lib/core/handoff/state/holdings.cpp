@@ -316,13 +316,16 @@ std::size_t holdings::receive(std::uint32_t segment, copy&& arrived, bool is_tok
   return 0;
 }
 
-void holdings::advance() {
+void holdings::merge_awaited() {
   if (unmerged_.empty()) return;
-  segment_list order = context_.objects.awaited();
-  order.insert(order.end(), unmerged_.begin(), unmerged_.end());
-  for (const std::uint32_t segment : order) {
+  for (const std::uint32_t segment : context_.objects.awaited()) {
     if (unmerged_.contains(segment) && context_.may_continue()) integrate(segment);
   }
+}
+
+void holdings::advance() {
+  for (auto next = unmerged_.begin(); next != unmerged_.end() && context_.may_continue();)
+    integrate(*next++);
 }
 
 std::size_t holdings::integrate(std::uint32_t segment) {

@@ -114,6 +114,8 @@ class holdings {
   void read_journal(bool closes = false);
   /// Makes tokens live, and merges what has arrived for live copies.
   void advance();
+  /// The same for only the segments for which requests are waiting.
+  void merge_awaited();
 
   // Doubt.
   /// Lowers the trust in all copies. `side` is the number of members that have served them.
