@@ -49,7 +49,7 @@ void intake::on_frame(std::uint64_t id, std::string_view bytes) {
   const auto found = sessions_.find(id);
   if (found == sessions_.end()) return;
   session& from = found->second;
-  pb::Batch batch;
+  pb::Batch& batch = arriving_.renew();
   if (!batch.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return close(id);
   if (from.process == 0) {
     from.process = process_of(batch.name(), batch.epoch());

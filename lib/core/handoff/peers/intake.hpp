@@ -11,6 +11,7 @@
 #include <string>
 
 #include "handoff/handoff.pb.h"
+#include "handoff/peers/batch_buffer.hpp"
 #include "handoff/peers/mirror.hpp"
 #include "handoff/state/holdings.hpp"
 
@@ -62,6 +63,7 @@ class intake {
   holdings& held_;
   const mirror& mirror_;
   std::map<std::uint64_t, session> sessions_;
+  batch_buffer arriving_;
   bool has_new_evidence_ = false;
 };
 

@@ -44,7 +44,7 @@ link& links::need(std::string_view peer) {
   link* found = find(peer);
   if (found == nullptr) {
     const process_id process = process_of(peer, context_.cluster.peers.find(peer)->second.epoch);
-    found = &links_.emplace(peer, link{std::string(peer), process}).first->second;
+    found = &links_.try_emplace(std::string(peer), std::string(peer), process).first->second;
   }
   found->needed_at = context_.now;
   return *found;
@@ -79,7 +79,7 @@ pb::Batch::Item& links::add(link& to, std::size_t bytes) {
   if (to.unsent.bytes >= context_.bounds.batch) flush(to);
   to.unsent.bytes += bytes + item_overhead;
   to.backlog += bytes + item_overhead;
-  return *to.open.add_items();
+  return *to.open->add_items();
 }
 
 pb::Copy& links::add(link& to, std::uint32_t segment, pb::Copy::Role role, const copy& content) {
@@ -93,10 +93,9 @@ pb::Copy& links::add(link& to, std::uint32_t segment, pb::Copy::Role role, const
 }
 
 void links::flush(link& to) {
-  to.open.set_sent_at(context_.now.count());
-  context_.actions.push_back({link_action::verb::send, to.id, to.open.SerializeAsString()});
-  // Clear() keeps the memory for the next batch, which only pays for the usual small one.
-  to.open.items_size() > 64 ? void(to.open = {}) : to.open.Clear();
+  to.open->set_sent_at(context_.now.count());
+  context_.actions.push_back({link_action::verb::send, to.id, to.open->SerializeAsString()});
+  to.open.renew();
   to.unsent.at = to.sent_at = context_.now;
   to.in_flight.push_back(std::exchange(to.unsent, {}));
   if (!to.awaited_since) to.awaited_since = context_.now;
@@ -113,7 +112,7 @@ void links::end_connection(link& to) {
   to.in_flight.push_back(std::exchange(to.unsent, {}));
   for (const link::sent_batch& each : std::exchange(to.in_flight, {}))
     unproven.insert(unproven.end(), each.receipts.begin(), each.receipts.end());
-  to.open = {};
+  to.open.renew();
   to.id = to.acknowledged = to.backlog = 0;
   to.next_attempt_at = context_.now + to.backoff;
   to.backoff = std::min(2 * to.backoff, max_backoff);
@@ -148,9 +147,9 @@ void links::on_result(std::uint64_t id, const query_result& result) {
   }
   to.id = ++context_.last_id;
   context_.actions.push_back({link_action::verb::dial, to.id, to.name, report.tag()});
-  to.open.set_name(context_.self);
-  to.open.set_epoch(context_.cluster.self.epoch);
-  to.open.set_tag(report.tag());
+  to.open->set_name(context_.self);
+  to.open->set_epoch(context_.cluster.self.epoch);
+  to.open->set_tag(report.tag());
   to.window = context_.bounds.min_window;
   flush(to);
 }
@@ -221,7 +220,7 @@ void links::maintain(link& to) {
             (std::ranges::any_of(to.in_flight, has_token) ? max_silence
                                                           : 2 * context_.bounds.pause);
     if (is_stuck || (!is_wanted(to) && to.backlog == 0)) return close(to);
-    if (to.open.items_size() > 0 || context_.now >= to.sent_at + heartbeat) flush(to);
+    if (to.open->items_size() > 0 || context_.now >= to.sent_at + heartbeat) flush(to);
     return;
   }
   if (!is_wanted(to)) return to.awaited_since.reset();

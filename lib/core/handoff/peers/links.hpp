@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "handoff/handoff.pb.h"
+#include "handoff/peers/batch_buffer.hpp"
 #include "handoff/state/context.hpp"
 #include "handoff/state/copy.hpp"
 
@@ -59,7 +59,7 @@ struct link {
   std::uint64_t id = 0;  ///< That of the connection, or 0.
   instant next_attempt_at{};
   milliseconds backoff = retry_delay;
-  pb::Batch open{};
+  batch_buffer open{};
   sent_batch unsent{};
   std::deque<sent_batch> in_flight{};
   std::uint64_t acknowledged = 0;

@@ -1,0 +1,29 @@
+// A batch has several small messages for each item. On the heap, those cost more than its bytes.
+#pragma once
+
+#include <google/protobuf/arena.h>
+
+#include <array>
+#include <cstddef>
+
+#include "handoff/handoff.pb.h"
+
+namespace lifering::handoff_detail {
+
+class batch_buffer {
+ public:
+  pb::Batch* operator->() const { return batch_; }
+
+  /// Replaces the batch with an empty one.
+  pb::Batch& renew() {
+    arena_.Reset();
+    return *(batch_ = pb::Batch::default_instance().New(&arena_));
+  }
+
+ private:
+  alignas(std::max_align_t) std::array<char, 2048> first_block_;
+  google::protobuf::Arena arena_{first_block_.data(), first_block_.size()};
+  pb::Batch* batch_ = pb::Batch::default_instance().New(&arena_);
+};
+
+}  // namespace lifering::handoff_detail
