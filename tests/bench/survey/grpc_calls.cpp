@@ -1,5 +1,6 @@
-// The gRPC router, on two members.
+// The gRPC router, on two encrypted members.
 #include <lifering/grpc.hpp>
+#include <lifering/handoff_map/grpc.hpp>
 
 #include "hello.grpc.pb.h"
 #include "members.hpp"
@@ -8,10 +9,12 @@ namespace survey {
 namespace {
 
 /// Routes a call by the first word of its text, and serves it without the router if that is empty.
+/// A call that ends with "!" changes an object of its size.
 class greeter final : public hello::Greeter::CallbackService {
  public:
   explicit greeter(lifering::cluster& member)
       : router_(member, grpc::InsecureChannelCredentials()),
+        texts_(member, {.name = "texts"}, text_functions()),
         server_(grpc::ServerBuilder()
                     .AddListeningPort(member.self().service, grpc::InsecureServerCredentials())
                     .RegisterService(this)
@@ -20,7 +23,15 @@ class greeter final : public hello::Greeter::CallbackService {
   grpc::ServerUnaryReactor* Greet(grpc::CallbackServerContext* context,
                                   const hello::GreetRequest* request,
                                   hello::GreetResponse* response) override {
-    if (const auto key = request->user().substr(0, request->user().find(' ')); !key.empty()) {
+    const auto key = request->user().substr(0, request->user().find(' '));
+    if (request->user().ends_with('!')) {
+      return lifering::grpc_dispatch(router_, texts_, context, "/hello.Greeter/Greet", key, request,
+                                     response, [request](auto& held) {
+                                       ++held.get_or_emplace(request->user())[0];
+                                       return grpc::Status::OK;
+                                     });
+    }
+    if (!key.empty()) {
       if (auto* sent = router_.forward(context, "/hello.Greeter/Greet", key, request, response))
         return sent;
     }
@@ -31,13 +42,14 @@ class greeter final : public hello::Greeter::CallbackService {
 
  private:
   lifering::grpc_router router_;
+  lifering::handoff_map<std::string> texts_;
   std::unique_ptr<grpc::Server> server_;
 };
 
 }  // namespace
 
 void grpc_calls() {
-  members group(2);
+  members group(2, encrypt);
   const greeter first(group.all[0]);
   const greeter second(group.all[1]);
   group.start();
@@ -47,9 +59,9 @@ void grpc_calls() {
     return *std::ranges::find_if(keys, [&](const std::string& each) { return owner.owns(each); });
   };
   for (const std::size_t size : {100U, 1'000'000U}) {
-    const auto call = [&](const std::string& name, const std::string& key) {
+    const auto call = [&](const std::string& name, const std::string& key, const char* end = "") {
       hello::GreetRequest request;
-      request.set_user(key + std::string(size, ' '));
+      request.set_user(key + std::string(size, ' ') + end);
       return job(name, size > 100 ? 20 : 300, [&stub, request](std::size_t) {
         grpc::ClientContext context;
         hello::GreetResponse response;
@@ -60,6 +72,7 @@ void grpc_calls() {
     const job direct = call("a call without the router", "");
     row(call("gRPC call on the owner" + with(size, "B"), key_of(group.all[0])), direct);
     row(call("gRPC call, forwarded" + with(size, "B"), key_of(group.all[1])), direct);
+    row(call("grpc_dispatch() with a backup" + with(size, "B"), key_of(group.all[0]), "!"), direct);
   }
 }
 

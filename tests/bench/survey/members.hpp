@@ -5,6 +5,7 @@
 #include <deque>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
+#include <lifering/handoff_map.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>
 #include <stdexcept>
@@ -32,6 +33,11 @@ inline lifering::options options_of(std::size_t number, std::size_t first_port) 
 inline void encrypt(lifering::options& options) {
   options.keyring = std::make_shared<lifering::keyring>();
   options.keyring->add(std::string(64, '7'));
+}
+
+inline lifering::handoff_functions<std::string> text_functions() {
+  return {.save = [](const std::string& text) { return text; },
+          .restore = [](std::string_view text) { return std::string(text); }};
 }
 
 class members {

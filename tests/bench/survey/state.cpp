@@ -1,4 +1,7 @@
 // State in memory: state_map, handoff_map and ownership.
+#include <asio/bind_executor.hpp>
+#include <asio/io_context.hpp>
+#include <lifering/asio.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/handoff_map.hpp>
 #include <lifering/ownership.hpp>
@@ -64,10 +67,7 @@ void backups(std::size_t size) {
   std::deque<lifering::cache_node> nodes;
   std::deque<lifering::cache> caches;
   for (lifering::cluster& each : group.all) {
-    maps.emplace_back(each, lifering::handoff_map_options{.name = "texts"},
-                      lifering::handoff_functions<std::string>{
-                          .save = [](const std::string& text) { return text; },
-                          .restore = [](std::string_view text) { return std::string(text); }});
+    maps.emplace_back(each, lifering::handoff_map_options{.name = "texts"}, text_functions());
     caches.emplace_back(
         nodes.emplace_back(each, lifering::cache_node_options{.replicas = 2}), "texts",
         [](const std::string&) -> lifering::loaded { return std::string(); },
@@ -93,6 +93,16 @@ void backups(std::size_t size) {
   row({"handoff_map, commit()" + of, 1000, [&](std::size_t i) { change(i).commit().or_throw(); }},
       set);
   row({"handoff_map, end of a blocking lock" + of, 1000, [&](std::size_t i) { use(change(i)); }},
+      set);
+  asio::io_context loop;
+  row({"handoff_map, async_commit()" + of, 1000,
+       [&](std::size_t i) {
+         auto held = change(i);
+         lifering::async_commit(
+             held, asio::bind_executor(loop, [](lifering::result<> safe) { safe.or_throw(); }));
+         loop.restart();
+         loop.run();
+       }},
       set);
   std::counting_semaphore<> places(32);
   row({"handoff_map, 32 commits at a time" + of, calls,
