@@ -27,7 +27,9 @@ class greeter final : public hello::Greeter::CallbackService {
     if (request->user().ends_with('!')) {
       return lifering::grpc_dispatch(router_, texts_, context, "/hello.Greeter/Greet", key, request,
                                      response, [request](auto& held) {
-                                       ++held.get_or_emplace(request->user())[0];
+                                       std::string& text = held.get_or_emplace();
+                                       text.resize(request->user().size());
+                                       ++text[0];
                                        return grpc::Status::OK;
                                      });
     }

@@ -93,7 +93,7 @@ with contextlib.ExitStack() as cleanup, concurrent.futures.ThreadPoolExecutor(50
 
     def move():
         for path in ("/drain?wait", "/uncordon?wait") * 3:
-            assert request(second, 7947, "POST", path)
+            assert request(second, 7947, "POST", path), path
             time.sleep(0.5)
 
     for name, action in ("At rest", lambda: time.sleep(3)), ("Moving", move):
