@@ -32,6 +32,28 @@ TEST_CASE("after a crash, a backup for which a request waits is sent first") {
   CHECK_FALSE(all.is_open(2, 20));
 }
 
+TEST_CASE("a move fills a link that has become sluggish, but not the queue of a narrow one") {
+  constexpr std::size_t segments = 1000, last = segments - 1;
+  rig all(2, owners(segments, 0));
+  for (std::size_t key = 0; key < segments; ++key)
+    all.write(0, key, std::string(4000, 'v'));
+  all.run_for(5s);
+  all.show_all(owners(segments, 1));
+  SECTION("each round trip takes 200 ms") {
+    all.holds_frames = [&](auto...) { return all.now % 100ms != 0ms; };
+    all.run_for(3s);
+    CHECK(all.is_open(1, last));
+  }
+  SECTION("it carries 500 KB a second") {
+    all.bytes_per_tick = 5000;
+    all.run_for(4s);
+    all[1].store.wanted = {last};
+    all.run_for(600ms);
+    CHECK(all.is_open(1, last));
+    CHECK_FALSE(all.is_open(1, last - 1));
+  }
+}
+
 TEST_CASE("a lock that is held for minutes delays only its own segment, even after a crash") {
   rig all(3, {0, 0, 2});
   all.write(0, 0, "locked");

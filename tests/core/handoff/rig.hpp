@@ -67,6 +67,7 @@ struct rig {
     std::uint64_t id;
     socket* peer = nullptr;
     std::deque<std::optional<std::string>> sent{};
+    std::size_t credit = 0;  ///< How many bytes of the first frame have traveled.
   };
 
   rig(std::size_t size, const owners& ring) : rig(size, ring, settings{}) {}
@@ -210,6 +211,7 @@ struct rig {
   };
   /// Responds in place of a member, unless it returns nothing.
   std::function<std::optional<std::string>(const query&, std::size_t to)> stand_in;
+  std::size_t bytes_per_tick = std::size_t{1} << 30;  ///< In each direction of a connection.
   milliseconds now{};
   std::size_t deliveries = 0;
   std::size_t bytes_sent = 0;
@@ -220,10 +222,14 @@ struct rig {
     if (members[to.at].is_stopped || is_lost(from.at, to.at) || holds_frames(from.at, to.at))
       return;
     detail::machine& machine = members[to.at].machine;
-    for (const auto& frame : std::exchange(from.sent, {})) {
+    for (from.credit += bytes_per_tick; !from.sent.empty(); from.sent.pop_front()) {
+      const auto& frame = from.sent.front();
+      if (frame && frame->size() > from.credit) return;
+      if (frame) from.credit -= frame->size();
       if (to.id == 0) to.id = machine.on_accepted();
       frame ? machine.on_frame(to.id, *frame) : machine.on_closed(to.id);
     }
+    from.credit = 0;
   }
 
   void advance(std::size_t index) {

@@ -15,8 +15,15 @@ constexpr milliseconds max_backoff{500};
 constexpr milliseconds recheck_interval{5000};
 /// A link's queue may delay a commit or an urgent segment by this much.
 constexpr milliseconds tolerated_delay{10};
+/// How long a link's best rate keeps its window open.
+constexpr milliseconds rate_memory{500};
 /// What a message adds to the bytes of its key and value.
 constexpr std::size_t item_overhead = 48;
+
+std::uint64_t scale(std::uint64_t bytes, milliseconds numerator, milliseconds denominator) {
+  return bytes * static_cast<std::uint64_t>(numerator.count()) /
+         static_cast<std::uint64_t>(denominator.count());
+}
 
 }  // namespace
 
@@ -97,6 +104,7 @@ void links::flush(link& to) {
   context_.actions.push_back({link_action::verb::send, to.id, to.open->SerializeAsString()});
   to.open.renew();
   to.unsent.at = to.sent_at = context_.now;
+  to.unsent.backlog = to.backlog;
   to.in_flight.push_back(std::exchange(to.unsent, {}));
   if (!to.awaited_since) to.awaited_since = context_.now;
 }
@@ -177,16 +185,17 @@ void links::on_frame(std::uint64_t id, std::string_view bytes) {
   observer_.on_reply(*from, reply, proven);
 }
 
-/// As in TCP Vegas, the window grows until a queue builds up.
+/// As in TCP BBR, the window follows the best recent rate, so a busy host's delays don't close it.
 void links::adapt_window(link& to, const link::sent_batch& acknowledged) const {
-  const milliseconds delay = context_.now - acknowledged.at;
-  to.round_trip = std::min(to.round_trip, delay);
-  if (delay > 2 * to.round_trip + tolerated_delay) {
-    to.window -= std::min(to.window, acknowledged.bytes / 2);
-  } else if (to.backlog >= to.window / 2) {
-    to.window += acknowledged.bytes;
-  }
-  to.window = std::clamp(to.window, context_.bounds.min_window, context_.bounds.max_window);
+  const milliseconds delay = std::max(context_.now - acknowledged.at, milliseconds(1));
+  // With the smallest window, the delay is not of our making.
+  const bool is_smallest = to.window == context_.bounds.min_window;
+  to.round_trip = is_smallest ? delay : std::min(to.round_trip, delay);
+  const auto needed = scale(acknowledged.backlog, 2 * to.round_trip + tolerated_delay, delay);
+  const milliseconds age = context_.now - std::exchange(to.adapted_at, context_.now);
+  const auto kept = scale(to.window, rate_memory, rate_memory + age);
+  to.window = static_cast<std::size_t>(std::clamp<std::uint64_t>(
+      std::max(needed, kept), context_.bounds.min_window, context_.bounds.max_window));
 }
 
 void links::on_closed(std::uint64_t id) {
@@ -209,6 +218,8 @@ void links::maintain(link& to) {
       to.awaited_since ? context_.time_since(*to.awaited_since) : milliseconds(0);
   if (std::exchange(to.is_silent, silence >= context_.bounds.pause) != to.is_silent)
     observer_.on_link_change();
+  if (to.backlog == 0 && context_.now >= to.adapted_at + rate_memory)
+    to.window = context_.bounds.min_window;
   if (to.id != 0) {
     // A new connection may pass where this one doesn't. But a token in flight is worth the wait.
     const auto has_token = [](const link::sent_batch& each) {

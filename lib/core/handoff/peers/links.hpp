@@ -35,6 +35,7 @@ struct link {
 
   struct sent_batch {
     std::size_t bytes = 0;
+    std::size_t backlog = 0;  ///< The link's, when it was sent.
     instant at{};
     std::vector<receipt> receipts{};
   };
@@ -65,7 +66,8 @@ struct link {
   std::uint64_t acknowledged = 0;
   std::size_t backlog = 0;
   std::size_t window = 0;
-  milliseconds round_trip = milliseconds::max();  ///< The shortest.
+  instant adapted_at{};
+  milliseconds round_trip{};  ///< The shortest since the window was last at its minimum.
   instant sent_at{};
 };
 
