@@ -32,15 +32,20 @@ TEST_CASE("after a crash, a backup for which a request waits is sent first") {
   CHECK_FALSE(all.is_open(2, 20));
 }
 
-TEST_CASE("a move fills a link that has become sluggish, but not the queue of a narrow one") {
+TEST_CASE("a move fills the link of a busy host, but not the queue of a narrow one") {
   constexpr std::size_t segments = 1000, last = segments - 1;
-  rig all(2, owners(segments, 0));
+  owners ring(segments, 0);
+  rig all(2, ring, {.has_backups = false});
   for (std::size_t key = 0; key < segments; ++key)
     all.write(0, key, std::string(4000, 'v'));
-  all.run_for(5s);
+  ring[0] = 1;  // The link is quick at first.
+  all.show_all(ring);
+  all.run_for(1s);
   all.show_all(owners(segments, 1));
-  SECTION("each round trip takes 200 ms") {
-    all.holds_frames = [&](auto...) { return all.now % 100ms != 0ms; };
+  SECTION("only one of three round trips is quick") {
+    all.holds_frames = [&](auto...) {
+      return all.now % 180ms > 20ms && all.now % 180ms % 40ms != 20ms;
+    };
     all.run_for(3s);
     CHECK(all.is_open(1, last));
   }

@@ -186,12 +186,12 @@ void links::on_frame(std::uint64_t id, std::string_view bytes) {
 }
 
 /// As in TCP BBR, the window follows the best recent rate, so a busy host's delays don't close it.
+/// It is at most twice what the link has been seen to carry.
 void links::adapt_window(link& to, const link::sent_batch& acknowledged) const {
   const milliseconds delay = std::max(context_.now - acknowledged.at, milliseconds(1));
-  // With the smallest window, the delay is not of our making.
-  const bool is_smallest = to.window == context_.bounds.min_window;
-  to.round_trip = is_smallest ? delay : std::min(to.round_trip, delay);
-  const auto needed = scale(acknowledged.backlog, 2 * to.round_trip + tolerated_delay, delay);
+  to.round_trip = std::min(to.round_trip, delay);
+  const milliseconds allowed = std::min(2 * to.round_trip + tolerated_delay, 2 * delay);
+  const auto needed = scale(acknowledged.backlog, allowed, delay);
   const milliseconds age = context_.now - std::exchange(to.adapted_at, context_.now);
   const auto kept = scale(to.window, rate_memory, rate_memory + age);
   to.window = static_cast<std::size_t>(std::clamp<std::uint64_t>(

@@ -67,7 +67,7 @@ struct link {
   std::size_t backlog = 0;
   std::size_t window = 0;
   instant adapted_at{};
-  milliseconds round_trip{};  ///< The shortest since the window was last at its minimum.
+  milliseconds round_trip = milliseconds::max();  ///< The shortest.
   instant sent_at{};
 };
 
