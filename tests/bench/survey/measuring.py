@@ -47,15 +47,13 @@ def cost(processes, load):
     return (cpu_nanoseconds(processes) - before) / requests
 
 
-def compare(case, servers, load, peer_count=1, warms_up=False):
+def compare(case, servers, load, peer_count=1):
     """`servers` maps names to a Server, and begins with the peers. The fastest of those is the yardstick of each median ratio."""
     peers = list(servers)[:peer_count]
     ours = [name for name in list(servers)[peer_count:] if is_wanted(f"{name}: {case}")]
     costs = collections.defaultdict(list)
     for _ in range(7 if ours else 0):
         for name in peers + ours:
-            if warms_up:
-                load(servers[name].port)
             costs[name].append(cost(servers[name].processes, lambda: load(servers[name].port)))
     for name in ours:
         base, peer = min((statistics.median(costs[each]), each) for each in peers)

@@ -69,10 +69,6 @@ def routers(programs, directory, cleanup):
             "LIFERING_BIND": f"{HOST}:{port + 100}", "LIFERING_SEEDS": f"{HOST}:{(seed or port) + 100}", "LIFERING_WEIGHT": str(weight),
             "LIFERING_CONTROL": f"{HOST}:{port + 200}", "LIFERING_KEY_FILE": KEY_FILE.name})
 
-    def rows(case, requests):
-        """The router closes its idle connections while the others take their turns, and a new one has small TCP buffers."""
-        return compare(case, peers | servers, requests, len(peers), warms_up=True)
-
     start_nginx(cleanup, directory)
     tcp = f"{HOST}:8000"
     peers = {"HAProxy": Server(8001, [start_haproxy(cleanup, directory)]), "nginx": Server(8007, [start_nginx_proxy(cleanup, directory)])}
@@ -81,10 +77,10 @@ def routers(programs, directory, cleanup):
                "Router with shared connections": Server(8004, [router(8004, tcp, "share")]),
                "Two routers, forwarded": Server(8006, [router(8005, tcp), router(8006, tcp, seed=8005, weight=0)])}
     eventually(lambda: b"\nlifering_ring_nodes 0" not in urllib.request.urlopen(f"http://{HOST}:8206/metrics").read())
-    yield from rows("write of 100 B", load(directory, 100, upload=100))
+    yield from compare("write of 100 B", peers | servers, load(directory, 100, upload=100), len(peers))
     del servers["Router with shared connections"]
-    yield from rows("read", load(directory, 150))
-    yield from rows("read with 40 headers", load(directory, 100, headers=40))
+    yield from compare("read", peers | servers, load(directory, 150), len(peers))
+    yield from compare("read with 40 headers", peers | servers, load(directory, 100, headers=40), len(peers))
     for size, name, turns in (30_000, "30 KB", 60), (10**6, "1 MB", 5), (10**7, "10 MB", 1):
-        yield from rows(f"download of {name}", load(directory, turns, download=size))
-        yield from rows(f"upload of {name}", load(directory, turns, upload=size))
+        yield from compare(f"download of {name}", peers | servers, load(directory, turns, download=size), len(peers))
+        yield from compare(f"upload of {name}", peers | servers, load(directory, turns, upload=size), len(peers))
