@@ -265,6 +265,37 @@ TEST_CASE("on the larger side, a segment waits as soon as the other side reports
   CHECK(all[0].store.find(0) == "from the smaller side");
 }
 
+TEST_CASE("the larger side's change prevails, whichever side gets the segment") {
+  const owners healed{0, 1, 2, 3, 4};
+  rig all(5, healed);
+  const auto show_side = [&](std::size_t first, std::size_t end) {
+    for (std::size_t i = 0; i < 5; ++i)
+      all[i].is_gone = i < first || i >= end;
+    for (std::size_t i = first; i < end; ++i)
+      all.show(i, first == 0 ? owners{0, 1, 2, 0, 0} : owners{3, 3, 3, 3, 4});
+  };
+  all.is_lost = [](std::size_t from, std::size_t to) { return (from < 3) != (to < 3); };
+  show_side(0, 3);
+  show_side(3, 5);
+  all.run_for(3s);
+  for (const std::size_t key : {0U, 3U})
+    all.write(0, key, "larger");
+  all.run_for(1s);
+  for (const std::size_t key : {0U, 3U})
+    all.write(3, key, "smaller");
+  all.run_for(1s);
+
+  all.is_lost = [](auto...) { return false; };
+  for (rig::member& each : all.members)
+    each.is_gone = false;
+  all.show_all(healed);
+  for (rig::member& each : all.members)
+    each.machine.on_declared_failed();
+  all.run_for(5s);
+  CHECK(all[0].store.find(0) == "larger");
+  CHECK(all[3].store.find(3) == "larger");
+}
+
 TEST_CASE("in a heal, a busy member sends and merges first what requests wait for") {
   constexpr std::size_t share = 200, last = 3 * share - 1;
   owners healed(3 * share, 0), larger_side(3 * share, 1);
