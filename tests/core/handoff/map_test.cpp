@@ -248,8 +248,8 @@ TEST_CASE(
   CHECK(eventually([&] { return !b.map->lock("key"); }));
 }
 
-/// Which change remains is tested in virtual time. On a busy machine, a member of the larger side
-/// can pause or be cut off, and then counts as a side of one.
+/// Which change remains is tested in virtual time. On an overloaded machine, the smaller side's
+/// can.
 TEST_CASE("one side's change remains when a partition heals, and the loss is reported") {
   members all;
   all.tolerated_outage = 1500ms;
