@@ -181,7 +181,8 @@ class Routing(unittest.TestCase):
         _, stuck = load.end("hang, manual", patience=3)
         self.assertGreater(stuck, 0)
         self.processes["c"].kill()
-        failed, _ = load.end("kill -9, manual")
+        failed, stuck = load.end("kill -9, manual")
+        self.assertEqual(stuck, 0)
         self.assertIn("Read", {call.method for call in failed})
 
 
