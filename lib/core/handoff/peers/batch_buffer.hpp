@@ -21,8 +21,15 @@ class batch_buffer {
   }
 
  private:
+  google::protobuf::ArenaOptions options() {
+    google::protobuf::ArenaOptions chosen;
+    chosen.initial_block = first_block_.data();
+    chosen.initial_block_size = first_block_.size();
+    return chosen;
+  }
+
   alignas(std::max_align_t) std::array<char, 2048> first_block_;
-  google::protobuf::Arena arena_{first_block_.data(), first_block_.size()};
+  google::protobuf::Arena arena_{options()};
   pb::Batch* batch_ = pb::Batch::default_instance().New(&arena_);
 };
 
