@@ -284,6 +284,8 @@ TEST_CASE("the larger side's change prevails, whichever side gets the segment") 
   for (const std::size_t key : {0U, 3U})
     all.write(3, key, "smaller");
   all.run_for(1s);
+  const bool delays_merge = GENERATE(false, true);
+  if (delays_merge) all[3].store.lock(3);
 
   all.is_lost = [](auto...) { return false; };
   for (rig::member& each : all.members)
@@ -291,7 +293,9 @@ TEST_CASE("the larger side's change prevails, whichever side gets the segment") 
   all.show_all(healed);
   for (rig::member& each : all.members)
     each.machine.on_declared_failed();
-  all.run_for(5s);
+  all.run_for(4s);
+  if (delays_merge) all[3].store.unlock(3);
+  all.run_for(1s);
   CHECK(all[0].store.find(0) == "larger");
   CHECK(all[3].store.find(3) == "larger");
 }

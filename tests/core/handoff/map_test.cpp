@@ -248,9 +248,7 @@ TEST_CASE(
   CHECK(eventually([&] { return !b.map->lock("key"); }));
 }
 
-/// Which change remains is tested in virtual time. On an overloaded machine, the smaller side's
-/// can.
-TEST_CASE("one side's change remains when a partition heals, and the loss is reported") {
+TEST_CASE("the larger side's objects remain when a partition heals, and the loss is reported") {
   members all;
   all.tolerated_outage = 1500ms;
   const std::vector larger{&all.add("a"), &all.add("b"), &all.add("c")};
@@ -269,14 +267,10 @@ TEST_CASE("one side's change remains when a partition heals, and the loss is rep
   all.network.heal();
   all.await_ring(everybody);
   members::await_backups(everybody, 200);
+  CHECK(members::count(everybody, 200, "larger") == 200);
   for (int i = 0; i < 200; ++i) {
-    std::string value;
-    REQUIRE(eventually([&] {
-      const text_lock held = members::lock(everybody, key_of(i));
-      value = held.has_value() ? *held : "";
-      return held.intact_for() <= steady_clock::now() - healed + 1ms;
-    }));
-    CHECK_THAT(value, Catch::Matchers::Equals("larger") || Catch::Matchers::Equals("smaller"));
+    const auto intact = members::lock(everybody, key_of(i)).intact_for();
+    CHECK(intact <= steady_clock::now() - healed + 1ms);
   }
 }
 

@@ -32,6 +32,7 @@ RULES = [
     ("a capture waits for locks", "state/holdings", "if (running->locked > 0) return std::nullopt;", ""),
     ("a token carries its holder's doubt", "state/holdings", "past.is_doubted ? trust::doubted : trust::sure", "trust::sure"),
     ("a doubt renews the wait", "state/holdings", "    at.waiting_since = context_.now;\n    if (!at.live)", "    if (!at.live)"),
+    ("a doubt lasts until the merge", "state/holdings", "  if (at.live && at.stored) return;\n", ""),
     ("a sender gives up its token", "state/holdings", "  at.is_token = false;\n  at.given_to = to;", "  at.given_to = to;"),
     ("a rejected token is taken back", "state/holdings", "  if (was_refused) {", "  if (false) {"),
     ("stored copies merge", "state/holdings", "if (at.stored && (at.is_token || !arrived", "if (false && (at.is_token || !arrived"),

@@ -105,6 +105,8 @@ void holdings::set_rival(std::uint32_t segment, bool exists) {
 
 void holdings::conclude(std::uint32_t segment) {
   slot& at = slots_[segment];
+  // The merge must see our copy as it was during the fault, with its doubt and its side.
+  if (at.live && at.stored) return;
   if (at.live) return set_belief(segment, trust::sure);
   if (at.stored) return promote(segment);
   ++context_.counts.segments_created;
