@@ -331,8 +331,11 @@ TEST_CASE_METHOD(managed_trio,
                  "[operations]") {
   c.member.leave().or_throw();
   c.member.stop();
+  REQUIRE(eventually([this] { return a.rotate().body.contains(R"(absent: \"c\" (left))"); }));
   managed_member d(managed_options("d"));
   lifering::monitor(d.member).join(seeds_of(a.member)).or_throw();
+  for (const auto* each : {&a, &b, &d})
+    REQUIRE(eventually([each] { return have_all_joined(each->member, 3); }));
   CHECK_THAT(a.rotate().body, ContainsSubstring(R"("members":3,"left":["c"])"));
 }
 
