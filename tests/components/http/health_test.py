@@ -13,7 +13,7 @@ class Hangs(Cluster):
         self.start(1)
         first, second = self.start(1, **server)
         second.process.send_signal(signal.SIGUSR1)
-        time.sleep(0.2)
+        eventually(lambda: "SIGUSR1 has arrived" in second.log(), second.log)
         write, reads = self.begin("POST /count?id=1"), [self.begin("GET /count", at=member.address) for member in self.members * 2]
         self.assertEqual([each.response() for each in reads], [(200, "m1")] * 4)
         eventually(lambda: "does not respond" in first.query("/status"), lambda: first.query("/status"))

@@ -35,7 +35,7 @@ TEST_CASE("what blocking locks have changed survives a crash, and then another")
     CHECK(members::count(group, 200, "value") == 100);
     if (group.size() > 1) members::await_backups(group, 100);
   }
-  CHECK(members::lock(group, "key").intact_for() == 0ms);
+  CHECK(eventually([&] { return members::lock(group, "key").intact_for() == 0ms; }));
   CHECK(members::lock(group, "key").commit().error() == errc::no_backup);
   CHECK(eventually([&] { return group[0]->map->stats().unprotected == 100; }));
 }
@@ -68,6 +68,7 @@ TEST_CASE("only a change waits for the backup, and commit() reports the outcome"
   node& a = all.add("a", {.name = "texts", .backup_wait = patience});
   node& b = all.add("b");
   all.await_ring({&a, &b});
+  members::await_segment_at(b);
   const std::string key = a.own_key();
   const auto lock = [&] { return a.map->lock(key, patience).or_throw(); };
   const auto write = [&](const char* value) {
@@ -103,6 +104,7 @@ TEST_CASE("a callback can commit, but must not wait on the map's thread") {
   node& a = all.add("a");
   node& b = all.add("b");
   all.await_ring({&a, &b});
+  members::await_segment_at(b);
   const std::string key = a.own_key();
   std::promise<std::error_code> outcome;
   text_lock held = a.map->lock(key, patience).or_throw();

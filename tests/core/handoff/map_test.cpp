@@ -282,14 +282,17 @@ TEST_CASE("a lock outlives its map, whose waiting requests fail, even if a callb
   a.cluster.drain();
   REQUIRE(eventually([&] { return b.cluster.owns("key"); }));
   std::promise<std::error_code> second;
+  std::atomic<bool> is_destroyed = false;
   b.map->lock("key", [&](lifering::result<text_lock> next) {
     b.map.reset();
     next->emplace("still usable");
+    is_destroyed = true;
   });
   b.map->lock("key",
               [&](const lifering::result<text_lock>& next) { second.set_value(next.error()); });
   held.unlock();
   CHECK(second.get_future().get() == errc::stopped);
+  CHECK(eventually([&] { return is_destroyed.load(); }));  // `b` must outlive the map's destructor.
 }
 
 }  // namespace

@@ -100,6 +100,9 @@ struct members {
     throw std::runtime_error("no member has " + key);
   }
 
+  /// Waits until the map of a pair's first member has the ring. Until then, it finds no backup.
+  static void await_segment_at(node& second) { lock({&second}, second.own_key()).unlock(); }
+
   static void fill(const std::vector<node*>& group, int keys, const std::string& value) {
     for (int i = 0; i < keys; ++i)
       lock(group, key_of(i)).emplace(value);

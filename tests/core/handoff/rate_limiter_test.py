@@ -186,6 +186,7 @@ def status():
     assert seen and not [text for text in seen if text.startswith(("Unhealthy", "Warning"))], seen
     eventually(lambda: "Moving" not in summary() and 'entries{map="usage"} 0' not in members[2].metrics(), summary)
     members[2].process.kill()
+    members[2].process.wait(PATIENCE)  # Its peers can notice the crash before all its ports are closed.
     members[0].wait_for_ring(2)
     members[2].start(BACKUPS="0")
     eventually(lambda: re.match(r'Warning .*: state may have been lost on "m1" \(\d+ s ago\) and "m2"', summary()), summary)
