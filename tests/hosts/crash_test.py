@@ -128,6 +128,7 @@ def rolling_restart_survives_kills():
     """The restart command kills each member, and its supervisor starts it again."""
     members = [Member(number).start() for number in range(1, 4)]
     wait_until_watched(members)
+    wait_until(lambda: "joining" not in members[0].command("status").stdout, "all serve, as a rolling restart requires")
     for each in members:
         pathlib.Path(f"/run/{each.name}.pid").write_text(str(each.process.pid))
     rolling = subprocess.Popen([CLI, "--at", members[0].control, "rolling", "--", "sh", "-c", "kill -KILL $(cat /run/{name}.pid)"])

@@ -77,6 +77,8 @@ class Case(unittest.TestCase):
     def start_two(self):
         a = Agent(self, "a")
         b = Agent(self, "b", "--seeds", a.address)
+        # They also agree on a ring without b, while that is joining.
+        eventually(lambda: all(each.send_command("stats")["stats"]["ring_nodes"] == 2 for each in (a, b)))
         eventually(lambda: all(each.send_command("agreement")["agreement"]["agreeing"] == 1 for each in (a, b)))
         return a, b
 

@@ -309,6 +309,8 @@ TEST_CASE(
     agent one(first, {}, placement);
     agent other("10.0.0.2:1", {one.address()}, placement);
     one.wait_for_event("joined", other.name());
+    // A new weight would be no event of its own if it came with the end of the phase `joining`.
+    REQUIRE(eventually([&] { return one.stat("ring_nodes") == 2; }));
     auto words = placement;
     words.push_back("--log=error");
     agent duplicate(second, {one.address()}, words);

@@ -54,6 +54,11 @@ struct controlled_agent {
         [this] { return send_request("GET /status").find(R"("well":true)") != socket.npos; });
   }
 
+  /// A cluster is healthy even while some of its members are still joining.
+  bool sees_serving(double count) {
+    return eventually([&] { return member.stat("ring_nodes") == count; });
+  }
+
   std::string key_in_file() const {
     std::string key;
     std::ifstream(file.path()) >> key;
@@ -101,6 +106,8 @@ TEST_CASE("the control address reports the cluster's state, and can pin a key an
   const std::string key = new_key();
   controlled_agent a("a", key);
   controlled_agent b("b", key, {a.member.address()});
+  for (controlled_agent* each : {&a, &b})
+    REQUIRE(each->sees_serving(2));
   REQUIRE(a.becomes_healthy());
   CHECK(b.status_of("GET /ready") == 200);
   CHECK_THAT(a.send_request("GET /members"), ContainsSubstring(b.member.address()));
@@ -167,6 +174,8 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is forc
   controlled_agent a("a", key, {}, short_memory);
   controlled_agent b("b", key, {a.member.address()}, short_memory);
   controlled_agent c("c", key, {a.member.address()}, short_memory);
+  for (controlled_agent* each : {&a, &b, &c})
+    REQUIRE(each->sees_serving(3));
   REQUIRE(c.becomes_healthy());
   if (GENERATE(false, true)) REQUIRE(c.status_of("POST /drain?wait") == 200);
   c.member.kill();
