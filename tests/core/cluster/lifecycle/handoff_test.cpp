@@ -166,6 +166,8 @@ TEST_CASE("peers learn of a drain only after the member has removed itself from 
   options.name = "a";
   options.level = lifering::log_level::debug;
   options.log = [&](lifering::log_level, std::string_view line) {
+    // The line about a's own serve() may reach the sink late.
+    if (!line.starts_with("\"b\" at ")) return;
     const auto* other = line.ends_with("updated.") ? drainer.exchange(nullptr) : nullptr;
     if (other != nullptr)
       was_out.set_value(lifering_test::held(other->ring()).find("b") == nullptr);
