@@ -168,6 +168,9 @@ TEST_CASE("a suggested command quotes the member's name safely for a shell") {
   agent first("a", {}, {"--control", directory / "a.sock"});
   agent second("b", {first.address()}, {"--name=" + name});
   REQUIRE(eventually([&] { return run_cli_at(directory / "a.sock", {"status"}).code == 0; }));
+  // The failure of a member that has not served yet is no fault.
+  REQUIRE(eventually(
+      [&] { return !run_cli_at(directory / "a.sock", {"members"}).out.contains("joining"); }));
   second.kill();
   first.wait_for_event("failed", name);
   const auto output = run_cli_at(directory / "a.sock", {"status"}).out;

@@ -92,7 +92,8 @@ class Case(unittest.TestCase):
         others = [Agent(self, name, *options, *own(name), seed=a) for name in "bc"]
         eventually(lambda: "all 3 members" in a.get("/status")["summary"])
         # A member that loses its quorum before it has served waits to start a cluster instead.
-        eventually(lambda: all(each["phase"] != "joining" for each in a.get("/members")["members"]))
+        for at in a, *others:
+            eventually(lambda: sum(each["phase"] != "joining" for each in at.get("/members")["members"]) == 3)
         return a, *others
 
     def key_file(self, name, digit):
@@ -483,6 +484,8 @@ class Routes(Case):
         a, b, c = self.trio()
         with a.request("GET", "/events?last=0") as stream:
             events = (json.loads(line[6:]) for line in stream if line.startswith(b"data: "))
+            a.send_command("set-meta start")  # Events follow the member list, so those of the joins may still come first.
+            next(each for each in events if each["event"] == "updated" and each["member"].get("meta") == "start")
             for who, change, field in [(b, "set-weight 2", "weight"), (a, "set-meta m", "meta"), (c, "drain", "phase"),
                                        (b, "set-service b:1", "service"), (b, None, "claims")]:
                 who.send_command(change) if change else a.post("/pin?key=k&member=b")

@@ -20,6 +20,7 @@ import unittest
 import urllib.request
 
 from browser import Browser, Cluster, Firefox, accessibility_checker, eventually
+from servers import freeze
 
 KIND, AGENT = {"chromium": Browser, "firefox": Firefox}[sys.argv[1]], sys.argv[2]
 LIMITER = pathlib.Path(AGENT).with_name("rate_limiter")
@@ -59,6 +60,10 @@ class PageCase(unittest.TestCase):
     def await_equal(self, read, expected):
         eventually(lambda: read() == expected, lambda: f"got {read()!r}, not {expected!r}; {browser.exceptions}")
 
+    def await_serving(self, count):
+        """Members agree even while one is still joining, and the crash of such a member is no fault."""
+        self.await_equal(lambda: [each["phase"] for each in self.get("members")["members"]], ["serving"] * count)
+
     def await_rows(self, names):
         self.await_equal(lambda: sorted(browser.texts("#members tbody th")), sorted(names))
 
@@ -92,9 +97,10 @@ class Statements(PageCase):
         browser.await_text("h1", "This member is alone")
         victim = [self.start(name) for name in ("second", "third", "victim")][-1]
         browser.await_text("h1", "All 4 members agree")
+        self.await_serving(4)
         crash(victim)
         browser.await_text("h1", '"victim" has failed')
-        browser.await_text("#detail", self.get("status")["summary"])
+        eventually(lambda: self.get("status")["summary"] in browser.text("#detail"), lambda: browser.text("#detail"))
         self.assertTrue(browser.evaluate("document.title.startsWith('\u2715')"))
         self.await_equal(lambda: len(browser.texts(".ribbon.alarm")), 3)
         self.reload()
@@ -108,6 +114,7 @@ class Statements(PageCase):
         victim = self.start("victim")
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
+        self.await_serving(3)
         tell(victim, "set-weight 2")
         browser.await_text("#events", "victim changed weight to 2")
         crash(victim)
@@ -134,11 +141,11 @@ class Statements(PageCase):
         browser.await_text("h1", "Both members agree")
         browser.press("\tacme")  # The keyboard suffices.
         browser.await_text("#answer", "first owns this key")
-        first.send_signal(signal.SIGSTOP)
+        freeze(first, True)
         browser.type_into("#key", "a&b c")
         self.assertNotIn("owns", browser.text("#answer"))
         self.assertEqual(browser.texts("#ring circle"), [])
-        first.send_signal(signal.SIGCONT)
+        freeze(first, False)
         browser.await_text("#answer", "second owns this key")
         crash(first)
         browser.await_text("h1", "first is not responding")
@@ -198,7 +205,7 @@ class Statements(PageCase):
         last = [self.start(name, "--quorum", "3") for name in ("first", "second", "third")][-1]
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
-        eventually(lambda: [each["phase"] for each in self.get("members")["members"]] == ["serving"] * 3)
+        self.await_serving(3)
         crash(last)
         self.await_equal(lambda: browser.text("h1"), "No key has an owner: the cluster has no quorum.")
         self.await_equal(lambda: [self.cell(name, "State") for name in ("first", "second")], ["no quorum"] * 2)
@@ -256,6 +263,7 @@ class State(PageCase):
         eventually(self.is_ready)
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
+        self.await_serving(3)
         for number in range(60):
             fetch(urllib.request.Request(limiters[0].url + "take", b"", {"X-Tenant": str(number)})).close()
         return limiters
@@ -410,6 +418,7 @@ class Names(PageCase):
         victims = [self.start(name) for name in names]
         browser.open(self.url)
         browser.await_text("h1", "All 3 members agree")
+        self.await_serving(3)
         for victim in victims:
             crash(victim)
         browser.await_text("h1", f'"{names[1]}" and "{names[0]}" have failed')

@@ -119,6 +119,7 @@ TEST_CASE("the ring routes list members and their shares, including members that
 
   REQUIRE(all.c.leave(patience));
   REQUIRE(eventually([&] { return monitor(all.a).tombstones().size() == 1; }));
+  REQUIRE(eventually([&] { return !find_member(all.a, "c"); }));  // The list is published later.
   CHECK(column(all.call_route("GET", "/members")["members"], "state") ==
         texts{"alive", "alive", "left"});
   const json rows = overview({{"find", "c"}})["members"];
