@@ -35,7 +35,7 @@ TEST_CASE("what blocking locks have changed survives a crash, and then another")
     CHECK(members::count(group, 200, "value") == 100);
     if (group.size() > 1) members::await_backups(group, 100);
   }
-  CHECK(eventually([&] { return members::lock(group, "key").intact_for() == 0ms; }));
+  CHECK(members::lock(group, "key").intact_for() == 0ms);
   CHECK(members::lock(group, "key").commit().error() == errc::no_backup);
   CHECK(eventually([&] { return group[0]->map->stats().unprotected == 100; }));
 }

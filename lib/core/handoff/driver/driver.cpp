@@ -191,6 +191,7 @@ class handoff_driver final : public driver,
     machine_.set_time(now_, wall_time());
     if (was_declared_failed) machine_.on_declared_failed();
     if (host_.has_new_view()) machine_.observe(read_view());
+    objects_->is_deserted = machine_.is_deserted();  // Before this step opens any gate.
     if (leave_deadline) machine_.on_leave(*leave_deadline);
     return true;
   }
@@ -257,7 +258,6 @@ class handoff_driver final : public driver,
     for (const notice& each : machine_.take_notices())
       reporter_->log(each, now_);
     reporter_->set_counts(machine_.counts());
-    objects_->is_deserted = machine_.is_deserted();
     std::optional<component_report> report = make_report();
     const base::unique_lock lock(mutex_);
     if (!was_declared_failed_) objects_->open_until = machine_.open_until();
