@@ -85,8 +85,9 @@ TEST_CASE("a listener may be move-only, and std::format prints what it gets", "[
   member.start().or_throw();
   CHECK(printed.get() == "same");
   const lifering::member self = member.self();
-  CHECK(std::format("{:>9}|{}|{}", self.phase, self.address, member.members()) ==
-        "  serving|" + self.address.to_string() + '|' + to_string(member.members()));
+  const lifering::member_list members = member.members();
+  CHECK(std::format("{:>9}|{}|{}", self.phase, self.address, members) ==
+        "  serving|" + self.address.to_string() + '|' + to_string(members));
   CHECK(std::unordered_set{self.address, self.address, lifering::endpoint{}}.size() == 2);
 }
 
