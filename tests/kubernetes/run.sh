@@ -21,7 +21,10 @@ assemble() {
   container=$(buildah from scratch)
   files=$(buildah mount "$container")
   install -D --target-directory "$files/usr/bin" "${@:3}"
-  for library in $(ldd "${@:3}" 2>/dev/null | grep -oP '/\S+(?= \(0x)' | sort -u); do install -D "$library" "$files$library"; done
+  for library in $(ldd "${@:3}" 2>/dev/null | grep -oP '/\S+(?= \(0x)' | sort -u); do
+    install -D "$library" "$files$library"
+    install -D --target-directory "$files/usr/lib" "$library" # The image has no ld.so.conf for the compiler's own libstdc++.
+  done
   buildah config --env PATH=/usr/bin --entrypoint "$2" "$container"
   buildah commit --quiet --rm "$container" "$(archive "$1")" >/dev/null
 }
