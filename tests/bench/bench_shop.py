@@ -64,7 +64,10 @@ def speed(program):
     for expiry in ROUNDS * ["0", "60000"]:
         with Shops(program, database_settings=["--shared_preload_libraries=pg_stat_statements"], CART_EXPIRY_MS=expiry) as shops:
             shops.database.query(FILL)
-            shops.launch(*HOSTS)
+            key_file = shops.directory / "key"
+            key_file.touch(0o600)
+            key_file.write_text(os.urandom(32).hex())
+            shops.launch(*HOSTS, LIFERING_KEY_FILE=str(key_file))
             own = {name: list(itertools.islice(shops.customers_of(name), 300)) for name in HOSTS}
             variants = {"Without the state map": own} if expiry == "0" else {
                 "State map, sent to the owner": own, "State map, sent to any member": dict.fromkeys(HOSTS, sum(own.values(), []))}
