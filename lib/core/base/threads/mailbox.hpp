@@ -2,13 +2,16 @@
 #pragma once
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <functional>
+#include <memory>
 #include <utility>
 #include <vector>
 
 #include "base/system/clock_and_seed.hpp"
+#include "base/system/poller.hpp"
 #include "base/threads/mutex.hpp"
 
 namespace lifering::base {
@@ -21,25 +24,30 @@ class mailbox {
 
   /// Makes run() call `task`, and then its step. After close(), the task is dropped.
   void post(std::function<void()> task) {
-    const unique_lock lock(mutex_);
+    unique_lock lock(mutex_);
     if (is_closed_) return;
     if (task) tasks_.push_back(std::move(task));
-    if (!std::exchange(has_news_, true)) interrupt_();
+    if (std::exchange(has_news_, true)) return;
+    if (!poller_) return changed_.notify_one();
+    const auto waiting = poller_;
+    lock.unlock();  // The woken thread may preempt this one.
+    waiting->interrupt();
   }
 
   void wake() { post(nullptr); }
 
-  /// For a step that waits by itself, and returns a time that has passed. `interrupt` ends that
-  /// wait. It runs under the mutex, and not after close().
-  void interrupt_with(std::function<void()> interrupt) {
+  /// For a step that waits in this poller, and returns a time that has passed.
+  void interrupt_with(std::shared_ptr<const poller> waiting) {
     const unique_lock lock(mutex_);
-    interrupt_ = std::move(interrupt);
+    poller_ = std::move(waiting);
   }
 
   /// Makes run() return after its current call.
   void close() {
     unique_lock lock(mutex_);
-    if (!std::exchange(is_closed_, true)) interrupt_();
+    is_closed_ = true;
+    changed_.notify_one();
+    if (poller_) std::exchange(poller_, nullptr)->interrupt();
     const auto dropped = std::move(tasks_);
     lock.unlock();
   }
@@ -58,15 +66,14 @@ class mailbox {
       if (!is_closed()) task();
   }
 
-  bool is_closed() const {
-    const unique_lock lock(mutex_);
-    return is_closed_;
-  }
+  bool is_closed() const noexcept { return is_closed_; }
 
  private:
   std::vector<std::function<void()>> take(time_point deadline) {
     // The steady clock stops while the host is suspended, and a remote deadline could overflow.
-    const duration wait = std::min<duration>(deadline - steady_now(), std::chrono::minutes(1));
+    const duration wait = deadline == time_point{} ? duration::zero()
+                                                   : std::min<duration>(deadline - steady_now(),
+                                                                        std::chrono::minutes(1));
     unique_lock lock(mutex_);
     if (wait > duration::zero()) {
       changed_.wait_for(lock, wait,
@@ -79,9 +86,9 @@ class mailbox {
   mutable mutex mutex_;
   std::condition_variable changed_;
   std::vector<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
-  std::function<void()> interrupt_ LIFERING_GUARDED_BY(mutex_) = [this] { changed_.notify_one(); };
+  std::shared_ptr<const poller> poller_ LIFERING_GUARDED_BY(mutex_);
   bool has_news_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::atomic<bool> is_closed_{false};  ///< It changes only under the mutex.
 };
 
 }  // namespace lifering::base

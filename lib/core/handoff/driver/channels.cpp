@@ -1,13 +1,6 @@
 #include "handoff/driver/channels.hpp"
 
-#include <sys/epoll.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <array>
-#include <cerrno>
-#include <system_error>
 #include <utility>
 
 namespace lifering::handoff_detail {
@@ -31,31 +24,16 @@ void clear(std::string& buffer) {
 
 }  // namespace
 
-channels::descriptor::descriptor(int opened) : number(opened) {
-  if (opened < 0)
-    throw std::system_error(errno, std::system_category(), "failed to start a handoff map");
-}
-
-channels::descriptor::~descriptor() {
-  ::close(number);
-}
-
 channels::channel::channel(std::shared_ptr<net::lent_stream> lent,
                            const std::shared_ptr<const keyring>& keys, bool dials)
     : stream(std::move(lent)), frames(link_protocol, keys, dials, ""), is_dialed(dials) {}
 
 channels::channels(machine& user, std::shared_ptr<const keyring> keys)
-    : machine_(user),
-      keys_(std::move(keys)),
-      epoll_(::epoll_create1(EPOLL_CLOEXEC)),
-      alarm_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
-  ::epoll_event each_write{.events = EPOLLIN | EPOLLET, .data = {.u64 = 0}};
-  ::epoll_ctl(epoll_.number, EPOLL_CTL_ADD, alarm_.number, &each_write);
-}
+    : machine_(user), keys_(std::move(keys)) {}
 
 channels::channel& channels::add(std::uint64_t id, std::shared_ptr<net::lent_stream> stream,
                                  bool dials) {
-  stream->notify([this] { interrupt(); });
+  stream->notify([this] { poller_->interrupt(); });
   return channels_.try_emplace(id, std::move(stream), keys_, dials).first->second;
 }
 
@@ -64,7 +42,7 @@ void channels::add_dialed(std::uint64_t id, std::shared_ptr<net::lent_stream> st
   add(id, std::move(stream), /*dials=*/true)
       .frames.output()
       .insert(0, net::lent_stream::preamble(tag));
-  interrupt();  // It may have connected already.
+  poller_->interrupt();  // It may have connected already.
 }
 
 void channels::add_accepted(std::shared_ptr<net::lent_stream> stream) {
@@ -88,7 +66,7 @@ void channels::close(std::uint64_t id) {
   if (!ended) return;
   // Closing the socket is not enough while a child process that has yet to call exec() has it too.
   if (ended.mapped().watched != 0)
-    ::epoll_ctl(epoll_.number, EPOLL_CTL_DEL, ended.mapped().stream->descriptor(), nullptr);
+    poller_->control(EPOLL_CTL_DEL, ended.mapped().stream->descriptor(), 0, id);
   ended.mapped().stream->close();
 }
 
@@ -150,30 +128,21 @@ bool channels::write(std::uint64_t id, channel& to) {
     if (to.written == output.size()) clear(output), to.written = 0;
     if (to.written > output.size() / 2) output.erase(0, std::exchange(to.written, 0));
   }
-  ::epoll_event wanted{.events = EPOLLIN | (output.empty() ? 0U : EPOLLOUT), .data = {.u64 = id}};
-  if (socket < 0 || wanted.events == to.watched) return true;
-  const int operation =
-      std::exchange(to.watched, std::uint32_t{wanted.events}) == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
-  return ::epoll_ctl(epoll_.number, operation, socket, &wanted) == 0;
+  const std::uint32_t wanted = EPOLLIN | (output.empty() ? 0U : EPOLLOUT);
+  if (socket < 0 || wanted == to.watched) return true;
+  const int operation = std::exchange(to.watched, wanted) == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
+  return poller_->control(operation, socket, wanted, id) == 0;
 }
 
 void channels::check_keys() {
   end_if([](std::uint64_t, const channel& each) { return !each.frames.encryption_is_current(); });
 }
 
-void channels::wait(milliseconds timeout) {
-  std::array<::epoll_event, 64> events;
-  const int count =
-      ::epoll_wait(epoll_.number, events.data(), events.size(), static_cast<int>(timeout.count()));
-  for (const ::epoll_event& each :
-       std::span(events).first(static_cast<std::size_t>(std::max(count, 0)))) {
+void channels::wait(base::time_point deadline) {
+  for (const ::epoll_event& each : poller_->wait(deadline)) {
     const auto found = channels_.find(std::uint64_t{each.data.u64});
     if (found != channels_.end() && each.events != EPOLLOUT) found->second.is_readable = true;
   }
-}
-
-void channels::interrupt() const {
-  ::eventfd_write(alarm_.number, 1);
 }
 
 }  // namespace lifering::handoff_detail

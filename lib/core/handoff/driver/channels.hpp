@@ -11,13 +11,14 @@
 #include <string>
 #include <vector>
 
+#include "base/system/poller.hpp"
 #include "handoff/machine.hpp"
 #include "net/lent_stream.hpp"
 #include "wire/encryption/secure_channel.hpp"
 
 namespace lifering::handoff_detail {
 
-/// Only interrupt() is thread-safe.
+/// Not thread-safe.
 class channels {
  public:
   /// `keys` may be null. Throws std::system_error without file descriptors.
@@ -38,21 +39,11 @@ class channels {
   /// Ends the connections whose encryption key may no longer be used.
   void check_keys();
 
-  /// Waits until read() or write() has something to do, or until interrupt().
-  void wait(milliseconds timeout);
-  void interrupt() const;
+  /// Waits until read() or write() has something to do, or until the poller is interrupted.
+  void wait(base::time_point deadline);
+  std::shared_ptr<const base::poller> poller() const noexcept { return poller_; }
 
  private:
-  /// A file descriptor that is closed with this object.
-  struct descriptor {
-    explicit descriptor(int opened);
-    ~descriptor();
-    descriptor(const descriptor&) = delete;
-    descriptor& operator=(const descriptor&) = delete;
-
-    const int number;
-  };
-
   struct channel {
     channel(std::shared_ptr<net::lent_stream> lent, const std::shared_ptr<const keyring>& keys,
             bool dials);
@@ -78,8 +69,7 @@ class channels {
 
   machine& machine_;
   const std::shared_ptr<const keyring> keys_;
-  const descriptor epoll_;
-  const descriptor alarm_;
+  const std::shared_ptr<base::poller> poller_ = std::make_shared<base::poller>();
   std::map<std::uint64_t, channel> channels_;
 };
 

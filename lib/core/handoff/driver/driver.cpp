@@ -52,7 +52,7 @@ class handoff_driver final : public driver,
         host_(member, *this, "handoff map " + name_) {
     host_.require_unique("this member already has a handoff map named " + base::quoted(name_));
     host_.report(component_report{});
-    host_.mailbox()->interrupt_with([this] { channels_.interrupt(); });
+    host_.mailbox()->interrupt_with(channels_.poller());
     objects_->wake = std::bind_front(&base::mailbox::wake, host_.mailbox());
     objects_->report = [to = reporter_](const char* function, std::string_view key,
                                         std::string_view what) {
@@ -146,9 +146,10 @@ class handoff_driver final : public driver,
     complete_commits();
     objects_->resume();
     if (host_.mailbox()->is_closed()) return base::never;
-    const instant deadline =
-        is_running ? std::min(machine_.next_deadline(), report_due_) : instant::max();
-    channels_.wait(std::clamp(deadline - steady_now(), milliseconds(0), milliseconds(60'000)));
+    const instant deadline = std::min(machine_.next_deadline(), report_due_);
+    channels_.wait(!is_running       ? base::never
+                   : deadline > now_ ? base::time_point(deadline)
+                                     : base::time_point{});
     return {};
   }
 
