@@ -139,7 +139,7 @@ def _cache():
 def _http():
     parser = ["lib/components/http/wire/parser.cpp"]
     layer = _layer("http", ["lib/components/http/**/*.cpp"], exclude = parser)
-    _component("http", [layer] + parser, uses = [_ASIO, "@boost.beast", "@libsodium"])
+    _component("http", [layer] + parser, uses = ["@boost.beast", "@libsodium"])
 
 def _ownership():
     driver = ["lib/components/ownership/ownership.cpp", "lib/components/ownership/driver.cpp", "lib/components/ownership/stores/file.cpp"]

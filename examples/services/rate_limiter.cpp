@@ -48,10 +48,10 @@ int main() try {
         const bool is_allowed = used.requests < limit;
         if (is_allowed) ++used.requests;
         // After a crash, the count can be too low for one window.
-        const char* const doubt = held.intact_for() < window ? " at most" : "";
+        const char* const left = held.intact_for() < window ? " left at most\n" : " left\n";
         return lifering::http_response{
             .status = is_allowed ? 200 : 429,
-            .body = std::format("{} left{}\n", limit - std::min(used.requests, limit), doubt)};
+            .body = std::to_string(limit - std::min(used.requests, limit)) + left};
       });
   const lifering::http_router router(
       cluster, {.key = [](const auto& request) { return request.header("X-Tenant"); },

@@ -90,9 +90,17 @@ class objects {
     return functions_.save(kept);
   }
 
+  /// Calls `departed`, if the last notice was `arrived`.
+  void depart(auto& held, handoff_departure reason) noexcept {
+    if (!held.is_announced) return;
+    held.is_announced = false;
+    if (functions_.departed)
+      call("departed", held.key, [&] { functions_.departed(held.key, *held.object, reason); });
+  }
+
   /// Destroys the object, if any.
   void remove(auto& held, handoff_departure reason) noexcept {
-    if (held.is_announced) depart(held, reason);
+    depart(held, reason);
     held.object.reset();
   }
 
@@ -126,12 +134,6 @@ class objects {
 
   std::uint64_t digest_of(std::string_view bytes) const noexcept {
     return std::max<std::uint64_t>(hash_.wide(bytes), 1);
-  }
-
-  void depart(auto& held, handoff_departure reason) noexcept {
-    held.is_announced = false;
-    if (functions_.departed)
-      call("departed", held.key, [&] { functions_.departed(held.key, *held.object, reason); });
   }
 
   void call(const char* name, std::string_view key, const std::function<void()>& function) {

@@ -95,9 +95,9 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
     held.was_erased = true;
   }
 
-  /// Precedes the construction of another object.
+  /// Precedes the replacement of the object, if any.
   void clear(entry& held) noexcept {
-    objects_.remove(held, handoff_departure::erased);
+    objects_.depart(held, handoff_departure::erased);
     held.is_dirty = true;
   }
 
@@ -105,6 +105,14 @@ class table final : public state_detail::lock_table<table<T>, T, handoff_lock<T>
     const gate& entrance = gates[held.segment];
     if (entrance.is_unsure || is_deserted) return milliseconds(0);
     return bounded(coarse_now() - entrance.lost_at.load());
+  }
+
+  /// Whether a commit would succeed without saving the object, and without waiting.
+  static bool needs_no_commit(const handoff_lock<T>& lock) noexcept {
+    const entry& held = lock.locked();
+    const table& self = *held.parent;
+    const gate& entrance = self.gates[held.segment];
+    return !self.has_backups_ || (!self.has_news(held) && entrance.stamp < entrance.confirmed);
   }
 
   // Each of the three ends of a lock may free the table.

@@ -83,8 +83,9 @@ namespace http_detail {
 /// What http_dispatch() needs beyond the public functions.
 struct LIFERING_API call_access {
   /// Runs `work` on the router's thread as a part of the handler, if the client still waits by
-  /// then. On that thread, it runs inside this call.
+  /// then. If runs_inline(), it runs inside this call.
   static void run(const http_call& call, std::function<void()> work);
+  static bool runs_inline(const http_call& call) noexcept;
   /// `cancel` runs on the router's thread when the client stops waiting. Only the handler may call
   /// this.
   static void on_cancel(const http_call& call, std::function<void()> cancel);

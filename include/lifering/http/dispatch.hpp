@@ -23,11 +23,17 @@ class handoff_map;
 template <class T>
 class handoff_lock;
 
+namespace handoff_detail {
+template <class T>
+class table;
+}
+
 namespace http_detail {
 
 template <class T>
 void execute(const http_call& call, handoff_lock<T>& held, auto& function) {
   http_response response = function(call.request(), held);
+  if (held.is_locked() && handoff_detail::table<T>::needs_no_commit(held)) held.unlock();
   if (!held.is_locked()) return call.respond(std::move(response));
   held.commit([call, response = std::move(response)](const result<>& safe) mutable {
     if (safe || safe.error() == errc::no_backup) return call.respond(std::move(response));
@@ -56,6 +62,8 @@ std::function<void(http_call)> http_dispatch(handoff_map<T>& map, Function funct
             return call_access::reject(call, held.error() == errc::empty_key ? 400 : 503,
                                        held.message());
           // An exception must not leave this callback, and the map's thread must run no handler.
+          const auto work = [&] { http_detail::execute(call, *held, *function); };
+          if (call_access::runs_inline(call)) return call_access::run(call, std::cref(work));
           const auto kept = std::make_shared<handoff_lock<T>>(std::move(*held));
           call_access::run(
               call, [call, function, kept] { http_detail::execute(call, *kept, *function); });

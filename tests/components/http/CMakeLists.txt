@@ -3,7 +3,7 @@
 lifering_test(http_rules SOURCES rules_test.cpp worker_queue_test.cpp LAYERS base)
 
 if(LIFERING_HTTP)
-  lifering_test(http_parser SOURCES parser_test.cpp LINKS lifering::http lifering_usage)
+  lifering_test(http_parser SOURCES event_loop_test.cpp parser_test.cpp LINKS lifering::http lifering_usage)
 endif()
 
 if(NOT LIFERING_HTTP OR NOT LIFERING_CONTROL OR NOT lifering_httplib_FOUND)

@@ -168,16 +168,17 @@ struct counting_member {
 struct counter : counting_member {
   explicit counter(int number, std::size_t capacity = 1000)
       : counting_member(number, capacity),
-        router(member,
-               {.key = key_of,
-                .handler = http_dispatch(counts,
-                                         [](const http_request& request, auto& held) {
-                                           const int count = ++held.get_or_emplace();
-                                           if (request.body == "throw")
-                                             throw std::runtime_error("no");
-                                           return http_response{.body = std::to_string(count)};
-                                         }),
-                .shutdown_delay = 0s}) {
+        router(member, {.key = key_of,
+                        .handler = http_dispatch(
+                            counts,
+                            [](const http_request& request, auto& held) {
+                              if (request.body == "peek")
+                                return http_response{.body = std::to_string(*held.peek())};
+                              const int count = ++held.get_or_emplace();
+                              if (request.body == "throw") throw std::runtime_error("no");
+                              return http_response{.body = std::to_string(count)};
+                            }),
+                        .shutdown_delay = 0s}) {
     member.start().or_throw();
   }
 
@@ -225,6 +226,46 @@ TEST_CASE("http_dispatch() gives each error its status") {
   CHECK(post(1, "").status == 400);
   const httplib::Response full = post(1, "b");
   CHECK((full.status == 503 && full.has_header("Lifering-Not-Executed")));
+}
+
+TEST_CASE("http_dispatch() shows nobody a change that the backup lacks") {
+  counter first(1);
+  counter second(2);
+  const auto backed_up_key = [](counter& at) {
+    std::string key;
+    REQUIRE(eventually([&, next = 0] mutable {
+      auto held = at.counts.lock(key = std::to_string(++next));
+      return held && held->emplace(1) && held->commit();
+    }));
+    return key;
+  };
+  REQUIRE(
+      eventually([&] { return first.member.ring().size() + second.member.ring().size() == 4; }));
+  const std::string key = backed_up_key(first);
+  CHECK(post(1, key, "peek").body == "1");
+
+  // The keeper's thread confirms nothing while it runs this callback.
+  const auto blocked = std::make_shared<std::promise<void>>();
+  std::future<void> is_blocked = blocked->get_future();
+  std::promise<void> resumed;
+  auto other = second.counts.lock(backed_up_key(second)).or_throw();
+  ++*other;
+  other.commit([blocked, end = resumed.get_future()](const result<>&) {
+    blocked->set_value();
+    end.wait();
+  });
+  is_blocked.wait();
+
+  std::promise<void> changed;
+  first.counts.lock(key, [&](result<handoff_lock<int>> held) {
+    ++**held;
+    changed.set_value();
+  });
+  changed.get_future().wait();
+  auto read = std::async(std::launch::async, [&] { return post(1, key, "peek").body; });
+  CHECK(read.wait_for(200ms) == std::future_status::timeout);
+  resumed.set_value();
+  CHECK(read.get() == "2");
 }
 
 TEMPLATE_TEST_CASE("a service counts exactly while keys move, and a crash undoes no response", "",

@@ -2,11 +2,8 @@
 
 #include <netinet/tcp.h>
 
-#include <asio/co_spawn.hpp>
-#include <lifering/detail/throw_if.hpp>
-
-#include "net/address.hpp"
-#include "net/sockets/listening.hpp"
+#include "base/address_text.hpp"
+#include "base/system/sockets.hpp"
 
 namespace lifering::http_detail {
 namespace {
@@ -24,21 +21,25 @@ bool skip_to_request(connection& link) {
   return !link.input().empty();
 }
 
-std::string ip_of(endpoint address) {
+std::string ip_of(const sockaddr* peer) {
+  endpoint address = *base::socket_address::to_endpoint(peer);
   address.scope = 0;
-  return net::to_asio<asio::ip::tcp>(address, false).address().to_string();
+  return base::host_part(address.to_string());
 }
 
 }  // namespace
 
 front_end::front_end(router_context& router, const endpoint& address, std::string_view option)
-    : router_(router), acceptor_(router.io), room_changed_(router.io) {
-  endpoint bound;
-  throw_if(
-      net::open_port({address, SOCK_STREAM | SOCK_NONBLOCK, option, SOMAXCONN}, acceptor_, bound));
-  host_ = bound.to_string();
+    : front_end(
+          router,
+          base::open_port({address, SOCK_STREAM | SOCK_NONBLOCK, option, SOMAXCONN}).or_throw()) {}
+
+front_end::front_end(router_context& router, const base::bound_socket& bound)
+    : router_(router), port_(router.loop, bound.descriptor), host_(bound.address.to_string()) {
+  if (!port_.watch(*this, /*writes=*/false))
+    throw std::system_error(errno, std::system_category(), "failed to start the HTTP router");
   const auto set_for_all_connections = [this](int name, int value) {
-    ::setsockopt(acceptor_.native_handle(), IPPROTO_TCP, name, &value, sizeof value);
+    ::setsockopt(port_.get(), IPPROTO_TCP, name, &value, sizeof value);
   };
   set_for_all_connections(TCP_NODELAY, 1);
   set_for_all_connections(TCP_NOTSENT_LOWAT, max_unsent_bytes);
@@ -47,19 +48,26 @@ front_end::front_end(router_context& router, const endpoint& address, std::strin
   set_for_all_connections(TCP_USER_TIMEOUT, static_cast<int>(timeout / 1ms));
 }
 
-awaitable<void> front_end::accept() {
-  while (acceptor_.is_open()) {
-    tcp_socket socket(router_.io);
-    asio::ip::tcp::endpoint address;
-    std::error_code error = base::accept_socket(acceptor_, socket, address);
-    if (!error) {
+task<> front_end::accept() {
+  while (port_.is_open()) {
+    sockaddr_storage peer{};
+    socklen_t size = sizeof peer;
+    auto* const address = reinterpret_cast<sockaddr*>(&peer);
+    loop_socket socket(router_.loop,
+                       base::accept_socket(port_.get(), address, &size, SOCK_NONBLOCK));
+    const std::error_code error(errno, std::system_category());
+    if (socket.is_open()) {
+      client_list accepted;
+      accepted.emplace_back(router_, std::move(socket), ip_of(address));
       co_await make_room();
-      if (acceptor_.is_open()) start(std::move(socket), net::from_asio(address));
+      if (!port_.is_open()) break;
+      accepted.front().idle_since = now();
+      idle_.splice(idle_.end(), accepted);
+      start(std::prev(idle_.end()));
     } else if (router_.stage == router_stage::closing) {
-      acceptor_.close(error);  // Only now, because closing resets the connections in the backlog.
+      port_.close();  // Only now, because closing resets the connections in the backlog.
     } else if (error == std::errc::operation_would_block) {
-      co_await acceptor_.async_wait(tcp_socket::wait_read,
-                                    asio::redirect_error(asio::use_awaitable, error));
+      co_await port_changed_.wait_until(base::never);
     } else {
       router_.warn(log_topic::connections,
                    [&] { return "Failed to accept an HTTP connection: " + error.message() + '.'; });
@@ -68,7 +76,7 @@ awaitable<void> front_end::accept() {
   }
 }
 
-awaitable<void> front_end::make_room() {
+task<> front_end::make_room() {
   while (router_.connections >= router_.admission.max_connections()) {
     router_.warn(log_topic::connections, [&] {
       return "New HTTP connections wait or replace idle ones, because the router has reached " +
@@ -80,18 +88,19 @@ awaitable<void> front_end::make_room() {
   }
 }
 
-void front_end::start(tcp_socket socket, const endpoint& address) {
-  const auto added = idle_.emplace(idle_.end(), router_, std::move(socket), ip_of(address));
+detached_task front_end::start(client_list::iterator from) {
   ++router_.connections;
-  asio::co_spawn(router_.io, serve(added), [this, added](const std::exception_ptr& thrown) {
-    list_of(*added).erase(added);
-    --router_.connections;
-    room_changed_.notify();
-    if (thrown) std::rethrow_exception(thrown);
-  });
+  try {
+    co_await serve(from);
+  } catch (...) {
+    router_.loop.report(std::current_exception());
+  }
+  list_of(*from).erase(from);
+  --router_.connections;
+  room_changed_.notify();
 }
 
-awaitable<void> front_end::serve(client_list::iterator from) {
+task<> front_end::serve(client_list::iterator from) {
   connection& link = *from->link;
   const base::duration timeout = router_.options.response_timeout;
   base::duration idle_limit = std::max<base::duration>(timeout, min_idle_time);
@@ -101,14 +110,26 @@ awaitable<void> front_end::serve(client_list::iterator from) {
       if (link.has_input_ended() || now() >= deadline) co_return;
       co_await from->changed.wait_until(deadline);
     }
-    const persistence next = co_await serve_request(from);
-    const bool is_request_received = from->current->is_request_received();
-    while (link.is_sending()) {
+    incoming_request& request = from->request.emplace(request_context{
+        router_.recipient_on(link), from->ip, host_, router_.options.max_buffered_body});
+    link.consume(request.feed(link.input()));
+    std::optional<http_error> error = request.error();
+    if (!error && !request.is_routable()) [[unlikely]] {
+      set_idle(from, true);  // A request's first byte restarts the time.
+      error = co_await receive_rest(*from);
+    }
+
+    set_idle(from, false);
+    exchange& current = from->current.emplace(router_, link, from->changed, request);
+    const persistence next = error ? current.reject(*error) : co_await current.run();
+    const bool is_request_received = request.is_received();
+    while (link.is_sending()) [[unlikely]] {
       if (!is_request_received) link.consume(link.input().size());  // See linger().
       if (now() >= link.last_activity() + timeout) co_return;
       co_await from->changed.wait_until(link.last_activity() + timeout);
     }
     from->current.reset();
+    from->request.reset();
     if (link.error()) co_return;
     set_idle(from, true);
     if (next == persistence::close) co_return co_await linger(*from, is_request_received);
@@ -117,7 +138,7 @@ awaitable<void> front_end::serve(client_list::iterator from) {
 
 /// Discards the input after the last response. Closing with unread input would reset the
 /// connection, and a client that reads only after its upload would lose that response.
-awaitable<void> front_end::linger(client& from, bool is_request_received) {
+task<> front_end::linger(client& from, bool is_request_received) {
   connection& link = *from.link;
   link.set_reset_on_close(false);
   link.end_output();
@@ -133,33 +154,23 @@ awaitable<void> front_end::linger(client& from, bool is_request_received) {
   }
 }
 
-awaitable<persistence> front_end::serve_request(client_list::iterator from) {
-  connection& link = *from->link;
+/// Returns when the request is routable, or has failed.
+task<std::optional<http_error>> front_end::receive_rest(client& from) {
+  connection& link = *from.link;
+  incoming_request& request = *from.request;
   const base::duration timeout = router_.options.response_timeout;
-  incoming_request request(
-      {router_.recipient_on(link), from->ip, host_, router_.options.max_buffered_body});
-  set_idle(from, true);  // A request's first byte restarts the time.
-
-  std::optional<http_error> error;
-  while (true) {
-    link.consume(request.feed(link.input()));
-    error = request.error();
-    if (error || request.is_routable()) break;
+  while (!request.error() && !request.is_routable()) {
     if (request.take_expectation()) link.send("HTTP/1.1 100 Continue\r\n\r\n");
     const auto deadline = request.has_head()
-                              ? std::max(from->idle_since, link.last_activity()) + timeout
-                              : head_deadline(*from, timeout);
-    if (link.has_input_ended()) error = http_error{400, "the request is incomplete"};
-    if (now() >= deadline) error = http_error{408, "timed out waiting for the request"};
-    if (error) break;
+                              ? std::max(from.idle_since, link.last_activity()) + timeout
+                              : head_deadline(from, timeout);
+    if (now() >= deadline) co_return http_error{408, "timed out waiting for the request"};
+    if (link.has_input_ended()) co_return http_error{400, "the request is incomplete"};
     link.acknowledge();
-    co_await from->changed.wait_until(deadline);
+    co_await from.changed.wait_until(deadline);
+    link.consume(request.feed(link.input()));
   }
-
-  set_idle(from, false);
-  from->current = std::make_unique<exchange>(router_, link, from->changed, std::move(request));
-  if (error) co_return from->current->reject(*error);
-  co_return co_await from->current->run();
+  co_return request.error();
 }
 
 /// A closing router waits only briefly for the next request.
@@ -183,13 +194,11 @@ void front_end::wake_all() {
   if (router_.stage != router_stage::closing) return;
   for (client& each : idle_)
     each.changed.notify();
-  std::error_code ignored;
-  acceptor_.cancel(ignored);
+  port_changed_.notify();
 }
 
 void front_end::abort() {
-  std::error_code ignored;
-  acceptor_.close(ignored);
+  port_.close();
   for (client_list* const list : {&idle_, &busy_})
     for (client& each : *list)
       each.link->abort();

@@ -1,6 +1,5 @@
 #include "http/driver/local_handler.hpp"
 
-#include <asio/post.hpp>
 #include <atomic>
 
 #include "base/run_catching.hpp"
@@ -12,11 +11,12 @@ namespace http_detail {
 /// What the copies of an http_call share.
 class open_call {
  public:
-  open_call(std::shared_ptr<const http_request> given, std::string given_key,
-            std::shared_ptr<router_gate> gate, std::shared_ptr<call_slot> slot)
+  open_call(std::shared_ptr<const http_request> given, const std::string& given_key,
+            local_handler& handler, std::shared_ptr<call_slot> slot)
       : request(std::move(given)),
-        key(std::move(given_key)),
-        gate_(std::move(gate)),
+        key(given_key),
+        handler_(&handler),
+        router_(handler.loop_.remote()),
         slot_(std::move(slot)) {}
 
   ~open_call() {
@@ -33,19 +33,22 @@ class open_call {
     return http_call(std::move(state));
   }
 
-  void end(std::optional<http_response> response) {
+  void end(http_response* response) {
     if (has_ended_.exchange(true)) return;
-    on_router([response = std::move(response)](local_handler& handler, call_slot& slot) mutable {
-      handler.finish(slot, std::move(response));
+    if (runs_inline()) return handler_->finish(*slot_, response);
+    auto kept = response != nullptr ? std::optional(std::move(*response)) : std::nullopt;
+    on_router([kept = std::move(kept)](local_handler& handler, call_slot& slot) mutable {
+      handler.finish(slot, kept ? &*kept : nullptr);
     });
   }
 
   void run(std::function<void()> work) {
     on_router([work = std::move(work)](local_handler& handler, call_slot& slot) {
-      slot.is_canceled ? handler.finish(slot, std::nullopt) : handler.guard(slot, work);
+      slot.is_canceled ? handler.finish(slot, nullptr) : handler.guard(slot, work);
     });
   }
 
+  bool runs_inline() const noexcept { return router_.is_on_loop(); }
   void on_cancel(std::function<void()> cancel) { slot_->on_cancel = std::move(cancel); }
 
   const std::shared_ptr<const http_request> request;
@@ -54,27 +57,23 @@ class open_call {
  private:
   /// Calls `work(handler, slot)` on the router's thread, unless that has ended.
   void on_router(auto work) {
-    base::unique_lock lock(gate_->mutex);
-    local_handler* const handler = gate_->handler;
-    if (handler == nullptr) return;
-    if (!handler->io_.get_executor().running_in_this_thread())
-      return asio::post(handler->io_, [handler, slot = slot_, work = std::move(work)] mutable {
-        work(*handler, *slot);
-      });
-    lock.unlock();
-    work(*handler, *slot_);
+    if (runs_inline()) return work(*handler_, *slot_);
+    router_.post([handler = handler_, slot = slot_, work = std::move(work)] mutable {
+      work(*handler, *slot);
+    });
   }
 
-  const std::shared_ptr<router_gate> gate_;
+  local_handler* const handler_;  ///< Valid only on the router's thread.
+  const event_loop::sender router_;
   const std::shared_ptr<call_slot> slot_;
   std::atomic<bool> has_ended_{false};
 };
 
 local_handler::awaited_call::awaited_call(local_handler& owner,
                                           std::shared_ptr<const http_request> request,
-                                          std::string key, wakeup& user) {
-  const http_call call = open_call::wrap(
-      std::make_shared<open_call>(std::move(request), std::move(key), owner.gate_, slot_));
+                                          const std::string& key, wakeup& user) {
+  const http_call call =
+      open_call::wrap(std::make_shared<open_call>(std::move(request), key, owner, slot_));
   owner.owes_response_ = true;
   owner.guard(*slot_, [&] { owner.options_.handler(call); });
   slot_->user = &user;
@@ -90,19 +89,14 @@ void local_handler::awaited_call::cancel() {
   if (const auto cancel = std::exchange(slot_->on_cancel, nullptr)) cancel();
 }
 
-local_handler::local_handler(asio::io_context& io, const http_options& options,
-                             hang_detector& hangs, wakeup& maintainer,
-                             std::function<void(const std::string&)> warn)
-    : io_(io), options_(options), hangs_(hangs), maintainer_(maintainer), warn_(std::move(warn)) {
+local_handler::local_handler(event_loop& loop, const http_options& options, hang_detector& hangs,
+                             wakeup& maintainer, std::function<void(const std::string&)> warn)
+    : loop_(loop),
+      options_(options),
+      hangs_(hangs),
+      maintainer_(maintainer),
+      warn_(std::move(warn)) {
   hangs_.on_response();
-  const base::unique_lock lock(gate_->mutex);
-  gate_->handler = this;
-}
-
-void local_handler::disconnect() {
-  probe_.reset();
-  const base::unique_lock lock(gate_->mutex);
-  gate_->handler = nullptr;
 }
 
 void local_handler::guard(call_slot& slot, const std::function<void()>& work) {
@@ -112,15 +106,16 @@ void local_handler::guard(call_slot& slot, const std::function<void()>& work) {
 
 void local_handler::fail(call_slot& slot, const std::string& cause) {
   if (!slot.is_canceled) warn_(cause);
-  finish(slot, http_response{.status = 500, .body = "the handler has failed\n"});
+  http_response response{.status = 500, .body = "the handler has failed\n"};
+  finish(slot, &response);
 }
 
-void local_handler::finish(call_slot& slot, std::optional<http_response> response) {
+void local_handler::finish(call_slot& slot, http_response* response) {
   if (slot.has_ended) return;
-  if (response) {
-    auto checked = to_message(std::move(*response));
-    if (!checked) return fail(slot, "its response is invalid: " + checked.error());
-    slot.response = std::move(*checked);
+  if (response != nullptr) {
+    if (const std::string defect = find_defect(*response); !defect.empty())
+      return fail(slot, "its response is invalid: " + defect);
+    slot.response = to_message(std::move(*response));
   }
   slot.has_ended = true;
   owes_response_ = false;
@@ -131,10 +126,10 @@ void local_handler::finish(call_slot& slot, std::optional<http_response> respons
 /// One key may wait for long while nothing else happens, so only a probe shows that the handler is
 /// hung.
 void local_handler::maintain() {
-  hangs_.advance(now(), /*is_excused=*/!owes_response_);
-  if (probe_ && ((*probe_)->has_ended || now() >= probe_deadline_)) probe_.reset();
+  hangs_.advance(loop_.now(), /*is_excused=*/!owes_response_);
+  if (probe_ && ((*probe_)->has_ended || loop_.now() >= probe_deadline_)) probe_.reset();
   if (probe_ || !hangs_.needs_probe()) return;
-  probe_deadline_ = now() + hangs_.probe_timeout();
+  probe_deadline_ = loop_.now() + hangs_.probe_timeout();
   const http_request probe{.method = "OPTIONS",
                            .target = "/",
                            .headers = {{"User-Agent", "lifering-probe"}},
@@ -144,6 +139,10 @@ void local_handler::maintain() {
 
 void call_access::run(const http_call& call, std::function<void()> work) {
   call.state_->run(std::move(work));
+}
+
+bool call_access::runs_inline(const http_call& call) noexcept {
+  return call.state_->runs_inline();
 }
 
 void call_access::on_cancel(const http_call& call, std::function<void()> cancel) {
@@ -166,11 +165,11 @@ const std::string& http_call::key() const noexcept {
 }
 
 void http_call::respond(http_response response) const {
-  state_->end(std::move(response));
+  state_->end(&response);
 }
 
 void http_call::route_again() const {
-  state_->end(std::nullopt);
+  state_->end(nullptr);
 }
 
 }  // namespace lifering

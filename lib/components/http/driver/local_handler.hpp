@@ -8,20 +8,11 @@
 #include <optional>
 #include <string>
 
-#include "base/threads/mutex.hpp"
 #include "http/driver/connection.hpp"
 #include "http/rules/hang_detector.hpp"
 #include "http/wire/message.hpp"
 
 namespace lifering::http_detail {
-
-class local_handler;
-
-/// Leads from any thread to the router's, for as long as that runs.
-struct router_gate {
-  base::mutex mutex;
-  local_handler* handler LIFERING_GUARDED_BY(mutex) = nullptr;
-};
 
 /// The router's side of one call. Only its thread uses it.
 struct call_slot {
@@ -29,7 +20,7 @@ struct call_slot {
   bool is_canceled = false;
   std::function<void()> on_cancel{};
   bool has_ended = false;
-  std::optional<message> response{};  ///< Empty if the request must be routed again.
+  std::optional<message> response{};
 };
 
 class local_handler {
@@ -38,13 +29,17 @@ class local_handler {
   class awaited_call {
    public:
     /// Calls the handler, and wakes `user` when the call has ended.
-    awaited_call(local_handler& owner, std::shared_ptr<const http_request> request, std::string key,
-                 wakeup& user);
+    awaited_call(local_handler& owner, std::shared_ptr<const http_request> request,
+                 const std::string& key, wakeup& user);
     ~awaited_call();
     awaited_call(const awaited_call&) = delete;
     awaited_call& operator=(const awaited_call&) = delete;
 
     call_slot* operator->() const noexcept { return slot_.get(); }
+    /// Null if the request must be routed again. Requires that the call has ended.
+    std::shared_ptr<message> response() const noexcept {
+      return slot_->response ? std::shared_ptr<message>(slot_, &*slot_->response) : nullptr;
+    }
     /// Lets the handler give up a request that it has not begun, which may end the call.
     void cancel();
 
@@ -53,28 +48,26 @@ class local_handler {
   };
 
   /// `warn` logs a fault of the handler.
-  local_handler(asio::io_context& io, const http_options& options, hang_detector& hangs,
+  local_handler(event_loop& loop, const http_options& options, hang_detector& hangs,
                 wakeup& maintainer, std::function<void(const std::string&)> warn);
-  ~local_handler() { disconnect(); }
 
   void maintain();
-  /// Ignores all further responses.
-  void disconnect();
+  void disconnect() { probe_.reset(); }
 
  private:
   friend open_call;
 
   /// Ends the call with status 500 if `work` throws.
   void guard(call_slot& slot, const std::function<void()>& work);
-  void finish(call_slot& slot, std::optional<http_response> response);
-  void fail(call_slot& slot, const std::string& cause);
+  /// Takes the response. Without one, the request is routed again.
+  void finish(call_slot& slot, http_response* response);
+  [[gnu::cold]] void fail(call_slot& slot, const std::string& cause);
 
-  asio::io_context& io_;
+  event_loop& loop_;
   const http_options& options_;
   hang_detector& hangs_;
   wakeup& maintainer_;
   const std::function<void(const std::string&)> warn_;
-  const std::shared_ptr<router_gate> gate_ = std::make_shared<router_gate>();
   bool owes_response_ = false;  ///< A call has begun since the last one has ended.
   std::optional<awaited_call> probe_;
   base::time_point probe_deadline_{};

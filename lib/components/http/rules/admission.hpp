@@ -47,6 +47,7 @@ class admission {
   /// that are yet to be read, so that two full routers reject each other instead of waiting.
   bool has_room(const std::string& destination, const std::string& key, bool is_from_peer) const {
     const std::size_t places = is_from_peer ? max_connections_ * 7 / 8 : clients_share();
+    if (3 * requests_ < places) return true;
     return requests_ + count(by_destination_, destination) + count(by_key_, key) < places;
   }
 

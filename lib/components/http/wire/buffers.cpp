@@ -24,7 +24,7 @@ void reserve_bytes(std::string& out, std::size_t more) {
 }
 
 void append_bytes(std::string& out, std::string_view bytes) {
-  reserve_bytes(out, bytes.size());
+  if (bytes.size() >= min_spare_size) reserve_bytes(out, bytes.size());
   out += bytes;
 }
 

@@ -37,6 +37,6 @@ class parser {
 };
 
 /// Empty for an unknown status.
-std::string reason_phrase(int status);
+std::string_view reason_phrase(int status);
 
 }  // namespace lifering::http_detail

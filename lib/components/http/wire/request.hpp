@@ -60,7 +60,7 @@ class incoming_request {
   sender from() const noexcept { return from_; }
   const forwarding& forwarded() const noexcept { return forwarded_; }
   bool is_read() const noexcept;
-  bool is_head() const noexcept { return buffered_.method == "HEAD"; }
+  bool is_head() const noexcept { return buffered_.method == std::string_view("HEAD"); }
   bool has_body() const noexcept { return !buffered_.body.empty() || buffered_.is_body_truncated; }
   bool is_websocket() const noexcept;
   bool keeps_alive() const noexcept { return parser_->parsed.keeps_alive; }
@@ -86,7 +86,7 @@ class incoming_request {
   void identify_sender();
   std::optional<http_error> check_target_and_host();
   void buffer_body();
-  std::string format(std::string_view more_headers) const;
+  std::string format(const auto& add_headers) const;
 
   const request_context context_;
   std::unique_ptr<parser> parser_ = parser::for_request(router_limits);

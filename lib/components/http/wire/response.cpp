@@ -11,6 +11,8 @@
 namespace lifering::http_detail {
 namespace {
 
+using namespace std::string_view_literals;
+
 /// The headers that only the router may set.
 constexpr auto reserved_headers = std::to_array<std::string_view>(
     {"Connection", "Content-Length", "Keep-Alive", "Proxy-Connection", "TE", "Trailer",
@@ -27,32 +29,35 @@ bool is_control_character(unsigned char each) {
 
 }  // namespace
 
-std::expected<message, std::string> to_message(http_response response) {
+std::string find_defect(const http_response& response) {
   if (response.status < 200 || response.status > 599)
-    return std::unexpected("the status is " + std::to_string(response.status) +
-                           ", but must be 200 to 599");
+    return "the status is " + std::to_string(response.status) + ", but must be 200 to 599";
   std::size_t head_size = 0;
   for (const auto& [name, value] : response.headers) {
     if (name.empty() || !std::ranges::all_of(name, is_token_character))
-      return std::unexpected(base::quoted(name) + " is not a valid name for a header");
+      return base::quoted(name) + " is not a valid name for a header";
     if (std::ranges::any_of(value, is_control_character))
-      return std::unexpected("the value of the header " + base::quoted(name) +
-                             " has a control character");
+      return "the value of the header " + base::quoted(name) + " has a control character";
     head_size += name.size() + value.size();
   }
   if (head_size > application_limits.bytes || response.headers.size() > application_limits.headers)
-    return std::unexpected("its headers exceed 16 KiB, or there are more than 128");
+    return "its headers exceed 16 KiB, or there are more than 128";
+  return {};
+}
+
+message to_message(http_response&& response) {
   std::erase_if(response.headers, [](const auto& each) {
     return std::ranges::any_of(reserved_headers,
                                std::bind_front(equals_ignoring_case, std::string_view(each.first)));
   });
 
   message made{.status = response.status,
-               .reason = reason_phrase(response.status),
+               .reason = std::string(reason_phrase(response.status)),
                .headers = std::move(response.headers)};
   if (response.status == 204 || response.status == 304) return made;
+  made.headers.reserve(made.headers.size() + 2);  // The second is for a peer.
   if (!response.body.empty() && find_header(made.headers, "Content-Type") == nullptr)
-    made.headers.emplace_back("Content-Type", "text/plain");
+    made.headers.emplace_back("Content-Type"sv, "text/plain"sv);
   made.content_length = response.body.size();
   made.body = std::move(response.body);
   return made;

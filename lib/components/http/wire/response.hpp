@@ -1,7 +1,6 @@
 // Turns the response of an application's handler into a message that is safe to send.
 #pragma once
 
-#include <expected>
 #include <lifering/http/call.hpp>
 #include <string>
 
@@ -9,7 +8,10 @@
 
 namespace lifering::http_detail {
 
-/// Returns the reason if the response is invalid. That never repeats a header's value.
-std::expected<message, std::string> to_message(http_response response);
+/// Why the response is invalid, or an empty string. That never repeats a header's value.
+std::string find_defect(const http_response& response);
+
+/// Requires a response without a defect.
+message to_message(http_response&& response);
 
 }  // namespace lifering::http_detail
