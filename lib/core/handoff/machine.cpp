@@ -122,7 +122,7 @@ void machine::on_down(const link& from, const std::vector<receipt>& unproven) {
 
 void machine::advance() {
   held_.read_journal();
-  if (intake_.take_new_evidence()) survey_.hurry();
+  if (intake_.take_new_evidence()) survey_.on_evidence();
   survey_.advance();
   // Time is short in a heal, so what requests wait for comes first, here and on other members.
   held_.merge_awaited();

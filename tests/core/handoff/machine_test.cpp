@@ -410,6 +410,47 @@ TEST_CASE("a crash costs each heir of its segments a few rounds") {
   CHECK(all.deliveries <= 4 * size * size);
 }
 
+TEST_CASE("a round that a stopped member has held up is repeated as soon as that has gone") {
+  rig all(100, {0});
+  all.write(0, 0, "state");
+  all.run_for(100ms);
+  all.crash(0);
+  all[5].is_stopped = true;
+  all.show_all({1});
+  all.run_for(2s);
+  REQUIRE_FALSE(all.is_open(1, 0));
+  all[5].is_gone = true;
+  all.show_all({1});
+  all.run_for(30ms);
+  CHECK(all[1].store.find(0) == "state");
+}
+
+TEST_CASE("in a large cluster, a segment opens one round after its backup has arrived") {
+  rig all(100, {0});
+  all.write(0, 0, "state");
+  all.run_for(100ms);
+  all.crash(0);
+  all.show_all({50});
+  for (int ticks = 0; all[50].machine.status().kept_objects == 0; ++ticks) {
+    REQUIRE(ticks < 100);
+    all.run_for(10ms);
+  }
+  all.run_for(30ms);
+  CHECK(all[50].store.find(0) == "state");
+}
+
+TEST_CASE("a drain in a large cluster polls each peer only a few times a second") {
+  rig all(100, {0});
+  all[5].phase = member_phase::draining;
+  ++all[5].incarnation;
+  all.show(5, {0});
+  all.run_for(1s);
+  all.deliveries = 0;
+  all.run_for(1s);
+  CHECK_FALSE(all[5].machine.status().is_settled);
+  CHECK(all.deliveries <= 5 * 99);
+}
+
 TEST_CASE("a malformed query or frame changes nothing") {
   rig all(2, {0});
   all.write(0, 0, "state");

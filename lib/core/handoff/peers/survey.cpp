@@ -47,9 +47,12 @@ void survey::observe(const roster::news& news) {
       before.phase != self_.phase || before.incarnation != self_.incarnation;
   if (has_new_record) has_no_senders_ = false;
   if (news.has_failure) failure_at_ = context_.now;
+  // In a rollout, the best time for another round is just after a member has gone.
+  const bool has_held_up = news.has_departure && (!rounds_.empty() || lacked_report_);
   // A member that has gone may have passed a segment on since it reported.
   if (has_new_record || news.has_departure) rounds_.clear();
   if (has_new_record || news.has_departure) hurry();
+  if (has_held_up) next_round_at_ = context_.now;
 }
 
 void survey::on_doubt(instant earliest) {
@@ -66,6 +69,11 @@ void survey::on_silence(instant since) {
   silent_since_ = std::min(silent_since_.value_or(since), since);
   next_witness_at_ = context_.now;
   next_round_at_ = context_.now + 10 * retry_delay;  // A witness usually makes it needless.
+}
+
+void survey::on_evidence() {
+  evidence_known_at_ = context_.now + retry_delay;
+  hurry();
 }
 
 /// In a large cluster, many owners poll at the same time, and news takes longer to spread.
@@ -177,7 +185,9 @@ pb::Poll survey::own_poll() const {
 instant survey::next_deadline() const {
   if (context_.cluster.is_isolated) return instant::max();
   const bool needs_round = rounds_.empty() && (held_.awaited() > 0 || awaits_senders());
-  return std::min(needs_round ? next_round_at_ : instant::max(),
+  const instant round_at =
+      lacked_report_ ? next_round_at_ : std::min(next_round_at_, evidence_known_at_);
+  return std::min(needs_round ? round_at : instant::max(),
                   silent_since_ ? next_witness_at_ : instant::max());
 }
 
@@ -203,6 +213,7 @@ void survey::ask_witnesses() {
 }
 
 void survey::begin_rounds() {
+  evidence_known_at_ = instant::max();
   std::vector<round> planned{{context_.now, ++context_.last_id}};
   for (std::uint32_t left = held_.size(); left > 0; --left) {
     if (held_[next_segment_].wait != 0) {
@@ -291,8 +302,9 @@ std::vector<finding> survey::combine(const round& ended, const report_map& repor
 }
 
 void survey::end_round(const round& ended, const query_result& result) {
+  const milliseconds longest_in_drain = 2 * retry_delay + milliseconds(2 * result.responses.size());
   next_round_at_ =
-      context_.now + (awaits_senders() ? std::min(interval_, 2 * retry_delay) : interval_);
+      context_.now + (awaits_senders() ? std::min(interval_, longest_in_drain) : interval_);
   report_map reports;
   bool is_complete = result.unresponsive.empty();
   for (const auto& [name, bytes] : result.responses)
@@ -306,6 +318,7 @@ void survey::end_round(const round& ended, const query_result& result) {
   const bool is_in_time =
       ended.began >= context_.resumed_at && context_.now <= ended.began + context_.bounds.round;
   const bool is_valid = is_complete && is_in_time && has_asked_all(reports, result);
+  lacked_report_ = !is_valid;
   const bool has_equal_views =
       is_true_of_all([this](auto& each) { return each.view() == view_checksum_; });
   const std::vector<finding> all = combine(ended, reports);

@@ -36,8 +36,8 @@ class survey {
   void on_doubt(instant earliest = {});
   /// Our peers have heard nothing from us for a while since then, and may have declared us failed.
   void on_silence(instant since);
-  /// Makes the next round begin soon.
-  void hurry();
+  /// A backup that we have asked for has arrived.
+  void on_evidence();
 
   pb::Report on_poll(const std::string& from, const pb::Poll& poll);
   /// Ignores the results of other calls.
@@ -63,6 +63,9 @@ class survey {
     segment_list moving{};
     std::uint64_t ended = 0;  ///< An id from when their round ended.
   };
+
+  /// Makes the next round begin soon.
+  void hurry();
 
   finding find(std::uint32_t segment, const std::string& requester, const pb::Poll& poll) const;
   process_id partner_for(std::uint32_t segment) const;
@@ -90,6 +93,9 @@ class survey {
   std::uint32_t next_segment_ = 0;
   instant next_round_at_{};
   milliseconds interval_{};
+  bool lacked_report_ = false;  ///< In the last round.
+  /// Set if a backup has arrived since that round began: when its keeper should know so.
+  instant evidence_known_at_ = instant::max();
   instant earliest_trust_{};
   std::optional<instant> failure_at_;
   std::optional<legacy_findings> legacy_;
