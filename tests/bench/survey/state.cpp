@@ -8,6 +8,7 @@
 #include <lifering/ownership/testing.hpp>
 #include <lifering/state_map.hpp>
 #include <semaphore>
+#include <thread>
 #include <unordered_map>
 
 #include "members.hpp"
@@ -104,18 +105,51 @@ void backups(std::size_t size) {
          loop.run();
        }},
       set);
-  std::counting_semaphore<> places(32);
-  row({"handoff_map, 32 commits at a time" + of, calls,
+  // A round of these two rows is one call, which makes all commits.
+  constexpr std::size_t clients = 32;
+  const auto per_commit = [calls](job whole) {
+    whole.round = [calls, round = whole.round] { return round() / static_cast<double>(calls); };
+    return whole;
+  };
+  row(per_commit({"handoff_map, commit() on 32 threads" + of, 1,
+                  [&](std::size_t) {
+                    std::vector<std::jthread> threads(clients);
+                    for (std::size_t first = 0; first < clients; ++first)
+                      threads[first] = std::jthread([&, first] {
+                        for (std::size_t i = first; i < calls; i += clients)
+                          change(i).commit().or_throw();
+                      });
+                  }}),
+      set);
+  const auto change_and_call = [&](std::size_t i, auto done) {
+    maps[0].lock(own[i % own.size()], [size, done](auto held) {
+      ++held->get_or_emplace(size, 'v')[0];
+      held->commit([done](const lifering::result<>& safe) { safe.or_throw(), done(); });
+    });
+  };
+  std::counting_semaphore<> places(0);
+  const auto await_clients = [&] {
+    for (std::size_t each = 0; each < clients; ++each)
+      places.acquire();
+  };
+  const std::function<void(std::size_t)> client = [&](std::size_t i) {
+    i < calls ? change_and_call(i, [&client, i] { client(i + clients); }) : places.release();
+  };
+  row(per_commit({"handoff_map, commit() in 32 chains of callbacks" + of, 1,
+                  [&](std::size_t) {
+                    for (std::size_t first = 0; first < clients; ++first)
+                      client(first);
+                    await_clients();
+                  }}),
+      set);
+  places.release(clients);
+  row({"handoff_map, one thread with 32 commits pending" + of, calls,
        [&](std::size_t i) {
          places.acquire();
-         maps[0].lock(own[i % own.size()], [&](auto held) {
-           ++held->get_or_emplace(size, 'v')[0];
-           held->commit([&](const lifering::result<>&) { places.release(); });
-         });
+         change_and_call(i, [&] { places.release(); });
        }},
       set);
-  for (int place = 0; place < 32; ++place)
-    places.acquire();
+  await_clients();
   const job yardstick = locked_map(key_count, among(own.size()));
   row({"handoff_map with a backup, peek()" + of, key_count,
        [&](std::size_t i) { use(lock(i).peek()); }},
