@@ -3,10 +3,12 @@
 
 #include <sys/socket.h>
 
+#include <algorithm>
 #include <array>
 #include <stdexcept>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "base/system/port.hpp"
 #include "http/driver/connection.hpp"
@@ -116,6 +118,23 @@ TEST_CASE("a connection gets all input that has preceded one event, and its end"
   }));
   CHECK(received == size);
   CHECK(link->is_reusable() == !closes);
+}
+
+TEST_CASE("all input that has arrived by a deadline is read before that wakes anybody") {
+  running_loop test;
+  wakeup nobody(test.loop);
+  std::vector<connection::handle> links(200);
+  for (connection::handle& each : links) {
+    std::array<int, 2> ends{};
+    REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()) == 0);
+    const base::descriptor far(ends[1]);
+    each = connection::accepted({test.loop, ends[0]}, nobody, nullptr);
+  }
+  const auto time_out = [&] -> task<> {
+    co_await test.changed.wait_until(test.loop.now());
+    CHECK(std::ranges::all_of(links, &connection::has_input_ended));
+  };
+  test.run(time_out());
 }
 
 TEST_CASE("a connection that was reset during a pause of the loop is abandoned") {

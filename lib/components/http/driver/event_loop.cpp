@@ -12,7 +12,8 @@ void event_loop::run() {
   running_ = sender_.mailbox_.get();
   while (!is_stopped_) {
     poll();
-    while (!timers_.empty() && timers_.begin()->first <= now_) {
+    // After a pause of the process, whatever has arrived meanwhile is thus read before a timeout.
+    while (!timers_.empty() && timers_.begin()->first <= slept_at_) {
       wakeup& due = *timers_.extract(timers_.begin()).mapped();
       due.timer_.reset();
       due.notify();
@@ -34,7 +35,7 @@ void event_loop::report(const std::exception_ptr& thrown) noexcept try {
 
 void event_loop::poll() {
   const base::time_point deadline = timers_.empty() ? base::never : timers_.begin()->first;
-  const bool has_work = first_woken_ != nullptr || !repeats_.empty();
+  const bool has_work = first_woken_ != nullptr || !repeats_.empty() || deadline <= now_;
   const auto events = has_work ? poller_->wait() : poller_->wait(deadline);
   slept_at_ = std::exchange(now_, base::steady_now());
 
@@ -71,9 +72,12 @@ void event_loop::resume_woken() {
 bool loop_socket::watch(event_loop::watcher& user, bool writes) {
   const auto index = static_cast<std::size_t>(socket_);
   auto& watchers = loop_.watchers_;
-  if (index >= watchers.size()) watchers.resize(index + 1);
+  if (index >= watchers.size()) {
+    loop_.poller_->reserve(index + 1);
+    watchers.resize(index + 1);
+  }
   const int operation = std::exchange(watchers[index], &user) ? EPOLL_CTL_MOD : EPOLL_CTL_ADD;
-  const std::uint32_t events = EPOLLIN | EPOLLRDHUP | EPOLLET | (writes ? EPOLLOUT : 0U);
+  const std::uint32_t events = EPOLLIN | EPOLLPRI | EPOLLRDHUP | EPOLLET | (writes ? EPOLLOUT : 0U);
   return loop_.poller_->control(operation, socket_, events, index) == 0;
 }
 

@@ -6,10 +6,10 @@
 #include <sys/timerfd.h>
 
 #include <algorithm>
-#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <span>
+#include <vector>
 
 #include "base/system/descriptor.hpp"
 #include "base/time.hpp"
@@ -41,19 +41,21 @@ class poller {
   std::span<const ::epoll_event> wait(time_point deadline = {}) noexcept {
     const bool waits = deadline > time_point{};
     if (waits && deadline < timer_due_) set_timer(deadline);
-    const int count = ::epoll_wait(epoll_.get(), events_.data(), max_events, waits ? -1 : 0);
+    const int count = ::epoll_wait(epoll_.get(), events_.data(), static_cast<int>(events_.size()),
+                                   waits ? -1 : 0);
     const auto ready = std::span(events_).first(static_cast<std::size_t>(std::max(count, 0)));
     for (const ::epoll_event& each : ready)
       if (each.data.u64 == timer_id) timer_due_ = never;
     return ready;
   }
 
+  /// Lets one wait() return the events of this many sockets.
+  void reserve(std::size_t sockets) { events_.resize(std::max(events_.size(), sockets + 2)); }
+
   /// Ends the current wait(), or else the next one.
   void interrupt() const noexcept { ::eventfd_write(alarm_.get(), 1); }
 
  private:
-  static constexpr int max_events = 128;
-
   void set_timer(time_point due) noexcept {
     const auto seconds = std::chrono::floor<std::chrono::seconds>(due.time_since_epoch());
     ::itimerspec once{};
@@ -67,7 +69,7 @@ class poller {
   const descriptor alarm_{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
   const descriptor timer_{::timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK)};
   time_point timer_due_ = never;
-  std::array<::epoll_event, max_events> events_{};
+  std::vector<::epoll_event> events_ = std::vector<::epoll_event>(128);
 };
 
 }  // namespace lifering::base
