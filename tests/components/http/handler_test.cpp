@@ -234,7 +234,9 @@ TEST_CASE("http_dispatch() shows nobody a change that the backup lacks") {
   const auto backed_up_key = [](counter& at) {
     std::string key;
     REQUIRE(eventually([&, next = 0] mutable {
-      auto held = at.counts.lock(key = std::to_string(++next));
+      key = std::to_string(++next);
+      if (!at.member.owns(key)) return false;  // The map may not have seen this ring yet.
+      auto held = at.counts.lock(key);
       return held && held->emplace(1) && held->commit();
     }));
     return key;
@@ -256,12 +258,11 @@ TEST_CASE("http_dispatch() shows nobody a change that the backup lacks") {
   });
   is_blocked.wait();
 
-  std::promise<void> changed;
-  first.counts.lock(key, [&](result<handoff_lock<int>> held) {
-    ++**held;
-    changed.set_value();
-  });
-  changed.get_future().wait();
+  std::promise<int> changed;
+  std::future<int> count = changed.get_future();
+  first.counts.lock(
+      key, [&](result<handoff_lock<int>> held) { changed.set_value(held ? ++**held : 0); });
+  REQUIRE(count.get() == 2);
   auto read = std::async(std::launch::async, [&] { return post(1, key, "peek").body; });
   CHECK(read.wait_for(200ms) == std::future_status::timeout);
   resumed.set_value();
